@@ -105,8 +105,8 @@ function openGroup({ asyncStorageWrites, groupCount }: Shape): Group {
       random: seededRandom(id),
       ...{ electionTicks: 10, heartbeatTicks: 1, snapshotTicks: 100, pendingReadsMax: 1 },
       ...{ appendBytesMax: 1_048_576, applyingBytesMax: 4_194_304, uncommittedBytesMax: 4_194_304 },
-      ...{ inflightMessagesMax: 256, inflightBytesMax: 16_777_216, clockDriftBound: 0 },
-      ...{ asyncStorageWrites: isAsync, checkQuorum: true, preVote: true, reads: 'safe' },
+      ...{ inflightMessagesMax: 256, inflightBytesMax: 16_777_216 },
+      ...{ asyncStorageWrites: isAsync, checkQuorum: true, preVote: true },
       ...{ confChangeValidation: true, stepDownOnRemoval: true, priority: priorityMax },
       trace: undefined,
       // Every core records its last inputs, as in a node with so many partitions.

@@ -17,7 +17,7 @@ import type { Placement, Policy } from './partition-map.ts';
  * Election timeouts without an answer after which a node's replicas go to others. A restart should
  * take less.
  */
-export const lostElections = 300;
+export const lostAfterTimeouts = 300;
 
 /** A node is also `joining` during its readmission (a return with an empty disk). */
 export const nodeStates = ['healthy', 'slow', 'unreachable', 'joining', 'leaving'] as const;

@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { seedsOf } from '../../test/support/test-size.ts';
 import { type Random, seededRandom } from '../base/random.ts';
 import { onePerHost, siblingsOf, withHost } from './hosts.ts';
-import { canElect, lostElections, type PlacedNode } from './placement.ts';
+import { canElect, lostAfterTimeouts, type PlacedNode } from './placement.ts';
 import {
   dueRemovals,
   expectsVoteChange,
@@ -36,8 +36,8 @@ function drawSurvey(random: Random): VoterSurvey {
       0,
       replacedElections - 1,
       replacedElections,
-      lostElections - 1,
-      lostElections,
+      lostAfterTimeouts - 1,
+      lostAfterTimeouts,
     ];
     const host = hasHosts ? `host-${random.below(5)}` : undefined;
     const isLeaving = isRare() && isRare();
@@ -240,10 +240,10 @@ test('a partition follows partition 0 in a few steps, none of which costs it a r
 test('exactly the members without any vote that stay away, or are leaving, are removed', () => {
   forSurveys((survey, random) => {
     const votes = new Map(survey.nodes.map(({ nodeId }) => [nodeId, oneOf(random, [0, 0, 1])]));
-    const removed = dueRemovals(survey, votes, lostElections);
+    const removed = dueRemovals(survey, votes, lostAfterTimeouts);
     for (const { nodeId, absentElections, isLeaving } of survey.nodes) {
       const hasVote = survey.voters.includes(nodeId) || votes.get(nodeId) === 1;
-      const isDue = absentElections >= lostElections || isLeaving;
+      const isDue = absentElections >= lostAfterTimeouts || isLeaving;
       assert.equal(removed.includes(nodeId), isDue && !hasVote);
     }
   });

@@ -18,7 +18,7 @@ export type CoreInput =
   | { readonly kind: 'proposeConfChange'; readonly confChange: string }
   | { readonly kind: 'step'; readonly message: HollowMessage }
   | { readonly kind: 'applyConfChange'; readonly confChange: string; readonly index: LogIndex }
-  | { readonly kind: 'transferLeadership'; readonly transferee: ReplicaId }
+  | { readonly kind: 'transferLeadership' | 'handOverAtOnce'; readonly transferee: ReplicaId }
   | { readonly kind: 'readIndex'; readonly context: number }
   | { readonly kind: 'scaleElectionTimeout'; readonly scale: number }
   | {
@@ -46,7 +46,7 @@ export type PlainVerb =
   | 'leaveGroup'
   | 'restartElectionTimer'
   | 'skipElectionTimeout'
-  | 'expireLease'
+  | 'repeatVoteRequests'
   | 'storageReady';
 
 /** Random numbers that the core drew, and answers of the store, in the order in which it asked. */

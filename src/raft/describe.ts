@@ -37,7 +37,8 @@ export function describeInput(input: CoreInput, nameOf: NameOf): string {
     case 'applyConfChange':
       return `applyConfChange at ${input.index}: ${describeConfChange(input.confChange, nameOf)}`;
     case 'transferLeadership':
-      return `transferLeadership to ${nameOf(input.transferee)}`;
+    case 'handOverAtOnce':
+      return `${input.kind} to ${nameOf(input.transferee)}`;
     case 'readIndex':
       return `readIndex, context ${input.context}`;
     case 'reportUnreachable':
@@ -67,7 +68,7 @@ export function describeInput(input: CoreInput, nameOf: NameOf): string {
     case 'leaveGroup':
     case 'restartElectionTimer':
     case 'skipElectionTimeout':
-    case 'expireLease':
+    case 'repeatVoteRequests':
     case 'storageReady':
       return input.kind;
     default:
@@ -127,8 +128,6 @@ export function describeEvent(event: TraceEvent, nameOf: NameOf): string | undef
       return `starts a leadership transfer to ${nameOf(event.transferee)}`;
     case 'transferAborted':
       return `aborts the leadership transfer to ${nameOf(event.transferee)}`;
-    case 'forgetLeaderRefused':
-      return 'does not forget its leader, because lease reads are on';
     default:
       return unreachable(event);
   }

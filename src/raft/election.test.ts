@@ -1,20 +1,26 @@
 // What a follower does when the connection to its leader is lost: it campaigns soon, and disturbs
-// nobody who lives.
+// nobody who lives. And which messages of an election are repeated.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import {
+  act,
   crash,
+  deliver,
+  intercept,
   leadersOf,
   ledCluster,
   newCluster,
   partition,
   pass,
+  proposeTexts,
   settle,
   stateOf,
+  tickOne,
+  work,
 } from '../../test/support/core-cluster.ts';
 import { must } from '../base/assert.ts';
-import { reportUnreachable } from './raft.ts';
+import { campaign, repeatVoteRequests, reportUnreachable, transferLeadership } from './raft.ts';
 
 const electionTicks = 20;
 
@@ -50,19 +56,50 @@ test('a suspicion ends with the next message of the leader', () => {
   assert.equal(stateOf(cluster, 1).role, 'leader');
 });
 
-test('with lease reads, or without pre-votes, a lost connection makes nobody disloyal', () => {
-  for (const options of [{ reads: 'lease' as const }, { preVote: false }]) {
-    const cluster = newCluster({
-      voters: [1, 2, 3],
-      electionTicks,
-      checkQuorum: true,
-      preVote: true,
-      ...options,
-    });
-    pass(cluster, 4 * electionTicks);
-    const leader = must(leadersOf(cluster)[0], 'somebody was elected');
-    const follower = leader === 2 ? 3 : 2;
-    reportUnreachable(stateOf(cluster, follower), leader);
-    assert.equal(stateOf(cluster, follower).leader, leader);
-  }
+test('without pre-votes, a lost connection makes nobody disloyal', () => {
+  const cluster = newCluster({
+    voters: [1, 2, 3],
+    electionTicks,
+    checkQuorum: true,
+    preVote: false,
+  });
+  pass(cluster, 4 * electionTicks);
+  const leader = must(leadersOf(cluster)[0], 'somebody was elected');
+  const follower = leader === 2 ? 3 : 2;
+  reportUnreachable(stateOf(cluster, follower), leader);
+  assert.equal(stateOf(cluster, follower).leader, leader);
+});
+
+test('only a candidate repeats its requests, until a quorum has answered', () => {
+  const cluster = ledCluster({ preVote: false, checkQuorum: false });
+  const repeated = (id: number) => {
+    act(cluster, id, repeatVoteRequests);
+    work(cluster, id);
+    return intercept(cluster, 'requestVote');
+  };
+  assert.deepEqual([...repeated(1), ...repeated(2)], []);
+  proposeTexts(cluster, 1, 'makes 1 refuse its vote');
+  act(cluster, 2, campaign);
+  work(cluster, 2);
+  const requests = intercept(cluster, 'requestVote');
+  assert.deepEqual(repeated(2), requests);
+  deliver(cluster, must(requests[0], '1 is asked'));
+  work(cluster, 1);
+  for (const refusal of intercept(cluster, 'requestVoteResponse')) deliver(cluster, refusal);
+  assert.equal(stateOf(cluster, 2).role, 'candidate');
+  assert.deepEqual(repeated(2), []);
+});
+
+test('timeoutNow is repeated during a transfer, if that is set and the transferee has the log', () => {
+  const sentCount = (repeatTimeoutNow: boolean, isBehind: boolean) => {
+    const cluster = ledCluster({ electionTicks, repeatTimeoutNow, checkQuorum: false });
+    if (isBehind) proposeTexts(cluster, 1, 'never arrives');
+    act(cluster, 1, (state) => transferLeadership(state, 2));
+    tickOne(cluster, 1, 2 * electionTicks);
+    work(cluster, 1);
+    return intercept(cluster, 'timeoutNow').length;
+  };
+  assert.equal(sentCount(true, false), electionTicks - 1);
+  assert.equal(sentCount(false, false), 1);
+  assert.equal(sentCount(true, true), 0);
 });

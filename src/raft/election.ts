@@ -3,7 +3,7 @@
 // down when it cannot reach a quorum.
 
 import { assert, must } from '../base/assert.ts';
-import { abortTransfer } from './leader-transfer.ts';
+import { abortTransfer, tickTransfer } from './leader-transfer.ts';
 import {
   commitTo,
   covers,
@@ -16,8 +16,7 @@ import {
 } from './log.ts';
 import { votersOf } from './membership.ts';
 import { becomeReplicate, type Progress, resetProgress } from './progress.ts';
-import { type VoteResult, voteResult } from './quorum.ts';
-import { beginLeaseRound } from './read-index.ts';
+import { isQuorum, type VoteResult, voteResult } from './quorum.ts';
 import { resetReads } from './read-index-state.ts';
 import { expireSnapshots, ownProgress, tryAppend, tryAutoLeave } from './replication.ts';
 import { send, sendAppends, sendHeartbeats } from './send.ts';
@@ -74,26 +73,18 @@ export function tickLeader(state: RaftState): void {
     if (config.checkQuorum) checkQuorum(state);
   }
   if (state.role !== Role.leader) return;
-  if (state.transferee !== undefined) {
-    state.transferElapsed += 1;
-    if (state.transferElapsed >= config.electionTicks) abortTransfer(state);
-  }
+  if (state.transferee !== undefined) tickTransfer(state, state.transferee);
   if (state.heartbeatElapsed >= config.heartbeatTicks) {
     state.heartbeatElapsed = 0;
     // Retry leaving a joint configuration: the proposal is dropped during a leadership transfer.
     tryAutoLeave(state);
-    beginLeaseRound(state);
     sendHeartbeats(state);
   }
 }
 
 /** Steps down unless a quorum has responded since the last check. */
 function checkQuorum(state: RaftState): void {
-  const active = new Map<ReplicaId, boolean>();
-  for (const [id, progress] of state.progress) {
-    active.set(id, id === state.id || progress.isRecentlyActive);
-  }
-  if (voteResult(state.confState, active) !== 'won') {
+  if (!isQuorum(state.confState, (id) => isRecentlyActive(state, id))) {
     becomeFollower(state, state.currentTerm, undefined);
     return;
   }
@@ -102,14 +93,16 @@ function checkQuorum(state: RaftState): void {
   }
 }
 
+/** Whether a member has responded to this leader since the last quorum check. */
+export function isRecentlyActive(state: RaftState, id: ReplicaId): boolean {
+  return id === state.id || state.progress.get(id)?.isRecentlyActive === true;
+}
+
 /** Campaigns, unless this replica is the leader or must not become it. */
 export function startCampaign(state: RaftState, kind: CampaignKind): void {
   if (state.role === Role.leader) return skipCampaign(state, 'already the leader');
   if (!isPromotable(state)) {
     return skipCampaign(state, 'not a voter, or a snapshot is being installed');
-  }
-  if (kind !== 'transfer' && state.voteEmbargoTicks > 0) {
-    return skipCampaign(state, 'a leader may still hold a lease');
   }
   if (mayHoldUnappliedConfChange(state.log, isConfChange)) {
     return skipCampaign(state, 'a committed configuration change is not applied yet');
@@ -136,24 +129,36 @@ function campaign(state: RaftState, kind: CampaignKind): void {
   if (preVote) becomePreCandidate(state);
   else becomeCandidate(state);
   const term = preVote ? state.currentTerm + 1 : state.currentTerm;
-  const from = state.id;
   for (const to of votersOf(state.confState)) {
-    if (to === from) {
-      // Like the others, its own vote counts only when it is durable.
-      sendVote(state, { to, term, preVote, rejected: false });
-      continue;
-    }
-    send(state, {
-      type: 'requestVote',
-      from,
-      to,
-      term,
-      preVote,
-      lastLogIndex: state.log.lastIndex,
-      lastLogTerm: lastTerm(state.log),
-      leadershipTransfer: kind === 'transfer',
-    });
+    // Like the others, its own vote counts only when it is durable.
+    if (to === state.id) sendVote(state, { to, term, preVote, rejected: false });
+    else requestVote(state, to, term, kind);
   }
+}
+
+/**
+ * A candidate asks all voters again, until a quorum has answered. That makes up for a lost message,
+ * and restarts the timers of those who have voted for it, so they need no longer timeout.
+ */
+export function requestVotesAgain(state: RaftState): void {
+  const { role, confState, votes, currentTerm } = state;
+  if (role !== Role.candidate || isQuorum(confState, (id) => votes.has(id))) return;
+  for (const to of votersOf(confState)) {
+    if (to !== state.id) requestVote(state, to, currentTerm, 'election');
+  }
+}
+
+function requestVote(state: RaftState, to: ReplicaId, term: Term, kind: CampaignKind): void {
+  send(state, {
+    type: 'requestVote',
+    from: state.id,
+    to,
+    term,
+    preVote: kind === 'preVote',
+    lastLogIndex: state.log.lastIndex,
+    lastLogTerm: lastTerm(state.log),
+    leadershipTransfer: kind === 'transfer',
+  });
 }
 
 /**
@@ -163,10 +168,6 @@ function campaign(state: RaftState, kind: CampaignKind): void {
  */
 export function handleRequestVote(state: RaftState, message: RequestVote): void {
   const { from, term, preVote } = message;
-  if (state.voteEmbargoTicks > 0 && !message.leadershipTransfer) {
-    state.config.trace?.({ type: 'ignored', message, reason: 'leaseHeld' });
-    return;
-  }
   const isFreeToVote = state.votedFor === undefined && state.leader === undefined;
   const isEarlyPreVote = preVote && term > state.currentTerm;
   const canVote = state.votedFor === from || isFreeToVote || isEarlyPreVote;
@@ -253,12 +254,8 @@ function learnCommitted(state: RaftState, known: LogPosition): void {
   }
 }
 
-/**
- * Whether this replica hears from a leader, or may have promised it not to vote (dissertation 6.2,
- * 6.4.1).
- */
-export function holdsLease(state: RaftState): boolean {
-  if (state.voteEmbargoTicks > 0) return true;
+/** Whether this replica has heard from a leader within the timeout (dissertation 4.2.3). */
+export function hearsFromLeader(state: RaftState): boolean {
   const { checkQuorum: isChecked, electionTicks } = state.config;
   return isChecked && state.leader !== undefined && state.electionElapsed < electionTicks;
 }
@@ -272,9 +269,8 @@ export function holdsLease(state: RaftState): boolean {
 export function suspectLeader(state: RaftState): void {
   const { config } = state;
   if (state.role !== Role.follower || config.priority !== priorityMax) return;
-  // Without pre-votes a lost connection would depose a healthy leader, and a lease relies on
-  // followers that do not vote.
-  if (!config.preVote || config.reads === 'lease') return;
+  // Without pre-votes a lost connection would depose a healthy leader.
+  if (!config.preVote) return;
   setLeader(state, undefined);
   const delayTicks = 1 + config.random.below(hurriedTicksMax(state));
   state.electionElapsed = Math.max(state.electionElapsed, campaignTicks(state) - delayTicks);

@@ -19,7 +19,6 @@ import {
 /** A message of the current leader arrived. */
 export function noteLeader(state: RaftState, leader: ReplicaId): void {
   state.electionElapsed = 0;
-  if (state.config.reads === 'lease') state.voteEmbargoTicks = state.config.electionTicks;
   if (state.leader !== leader) setLeader(state, leader);
 }
 

@@ -5,7 +5,7 @@
 import { assert } from '../base/assert.ts';
 import { send, trySendAppend } from './send.ts';
 import type { RaftState } from './state.ts';
-import { type ReplicaId, Role } from './types.ts';
+import { type ReplicaId, Role, type TimeoutNow } from './types.ts';
 
 /** Starts a transfer to `transferee`. Ignored unless it is another voter. */
 export function startTransfer(state: RaftState, transferee: ReplicaId): void {
@@ -24,6 +24,17 @@ export function startTransfer(state: RaftState, transferee: ReplicaId): void {
   else trySendAppend(state, transferee, progress, true);
 }
 
+/** One tick of a transfer. */
+export function tickTransfer(state: RaftState, transferee: ReplicaId): void {
+  const { config, progress, log } = state;
+  state.transferElapsed += 1;
+  if (state.transferElapsed >= config.electionTicks) return abortTransfer(state);
+  // The transferee ignores the message while it has a change of the members to apply, such as its
+  // own promotion. The first tick may come at once, so it repeats nothing.
+  if (config.repeatTimeoutNow !== true || state.transferElapsed < 2) return;
+  if (progress.get(transferee)?.matchIndex === log.lastIndex) sendTimeoutNow(state, transferee);
+}
+
 export function abortTransfer(state: RaftState): void {
   if (state.transferee === undefined) return;
   state.config.trace?.({ type: 'transferAborted', transferee: state.transferee });
@@ -35,5 +46,9 @@ export function sendTimeoutNow(state: RaftState, to: ReplicaId): void {
   // The transferee may now be elected although other replicas promised not to vote, which is what a
   // lease relies on.
   state.reads.isLeaseForfeited = true;
-  send(state, { type: 'timeoutNow', from: state.id, to, term: state.currentTerm });
+  send(state, timeoutNow(state, to));
+}
+
+export function timeoutNow(state: RaftState, to: ReplicaId): TimeoutNow {
+  return { type: 'timeoutNow', from: state.id, to, term: state.currentTerm };
 }

@@ -15,8 +15,8 @@ import {
   applyConfChange,
   campaign,
   compactLog,
-  expireLease,
   forgetLeader,
+  handOverAtOnce,
   inheritLeadership,
   leaveGroup,
   noteSnapshotProgress,
@@ -26,6 +26,7 @@ import {
   type Raft,
   readIndex,
   refuseSnapshot,
+  repeatVoteRequests,
   reportSilent,
   reportSnapshot,
   reportUnreachable,
@@ -53,7 +54,7 @@ const plainVerbs: Readonly<Record<PlainVerb, (raft: Raft) => unknown>> = {
   leaveGroup,
   restartElectionTimer,
   skipElectionTimeout,
-  expireLease,
+  repeatVoteRequests,
   storageReady,
 };
 
@@ -74,6 +75,9 @@ export function perform(raft: Raft, input: CoreInput): void {
       return;
     case 'transferLeadership':
       return transferLeadership(raft, input.transferee);
+    case 'handOverAtOnce':
+      handOverAtOnce(raft, input.transferee);
+      return;
     case 'readIndex':
       readIndex(raft, input.context);
       return;

@@ -44,6 +44,11 @@ export function voteResult(sets: VoterSets, votes: Votes): VoteResult {
   return 'pending';
 }
 
+/** Whether the voters for which `counts` is true are a quorum. */
+export function isQuorum(sets: VoterSets, counts: (id: ReplicaId) => boolean): boolean {
+  return voteResult(sets, { get: counts }) === 'won';
+}
+
 function majorityIndex(
   voters: readonly ReplicaId[],
   matchIndexOf: (id: ReplicaId) => LogIndex,

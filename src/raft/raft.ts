@@ -17,6 +17,7 @@ import {
   hurriedTicksMax,
   isCampaignDue,
   leadSeededTerm,
+  requestVotesAgain,
   setLeader,
   startCampaign,
   successors,
@@ -44,11 +45,10 @@ import {
   recordStorageApplied,
   recordTick,
 } from './input-recorder.ts';
-import { abortTransfer } from './leader-transfer.ts';
+import { abortTransfer, timeoutNow } from './leader-transfer.ts';
 import { compactTo, trimTail } from './log.ts';
 import { changedConfState, isVoter } from './membership.ts';
 import { confirmRounds, forwardReadIndex, handleReadIndex } from './read-index.ts';
-import { endLease } from './read-index-state.ts';
 import type { Ready } from './ready.ts';
 import { recordedConfig, unrecordedConfig } from './recorded-config.ts';
 import {
@@ -78,6 +78,7 @@ import {
   type ReplicaId,
   Role,
   type Snapshot,
+  type TimeoutNow,
 } from './types.ts';
 
 /** Opens a replica with what its store holds. It starts as a follower that knows no leader. */
@@ -99,7 +100,6 @@ export function reopenRaft(raft: Raft, id: ReplicaId): Raft {
 /** Advances the core's time by one tick. */
 export function tick(raft: Raft): void {
   recordTick(raft);
-  if (raft.voteEmbargoTicks > 0) raft.voteEmbargoTicks -= 1;
   if (raft.role === Role.leader) tickLeader(raft);
   else tickElection(raft);
 }
@@ -108,6 +108,12 @@ export function tick(raft: Raft): void {
 export function campaign(raft: Raft): void {
   recordInput(raft, { kind: 'campaign' });
   startCampaign(raft, raft.config.preVote ? 'preVote' : 'election');
+}
+
+/** A candidate that still waits for the answers of a quorum asks for the votes again. */
+export function repeatVoteRequests(raft: Raft): void {
+  recordInput(raft, { kind: 'repeatVoteRequests' });
+  requestVotesAgain(raft);
 }
 
 /** Appends entries to the leader's log. */
@@ -208,14 +214,10 @@ export function transferLeadership(raft: Raft, transferee: ReplicaId): void {
 /**
  * A follower forgets its leader without waiting for the election timeout, so that it can vote for
  * another replica. The leader keeps its role, and its next message makes this replica follow it
- * again. Refused with lease reads, which rely on followers that do not vote.
+ * again.
  */
 export function forgetLeader(raft: Raft): void {
   recordInput(raft, { kind: 'forgetLeader' });
-  if (raft.config.reads === 'lease') {
-    raft.config.trace?.({ type: 'forgetLeaderRefused' });
-    return;
-  }
   if (raft.role === Role.follower) setLeader(raft, undefined);
 }
 
@@ -226,6 +228,19 @@ export function forgetLeader(raft: Raft): void {
 export function stepDown(raft: Raft): void {
   recordInput(raft, { kind: 'stepDown' });
   if (raft.role === Role.leader) becomeFollower(raft, raft.currentTerm, undefined);
+}
+
+/**
+ * Tells `transferee` to campaign, without waiting until it has the whole log. Only for a leader
+ * that has just stepped down or is about to stop, and so serves no further read under its lease.
+ *
+ * @returns the message, because a replica that stops takes no further `Ready`
+ */
+export function handOverAtOnce(raft: Raft, transferee: ReplicaId): TimeoutNow {
+  recordInput(raft, { kind: 'handOverAtOnce', transferee });
+  const message = timeoutNow(raft, transferee);
+  raft.config.trace?.({ type: 'sent', message });
+  return message;
 }
 
 /**
@@ -276,15 +291,6 @@ export function readIndex(raft: Raft, context: number): 'pending' | 'dropped' {
       ? handleReadIndex(raft, { from: raft.id, context })
       : forwardReadIndex(raft, context);
   return isTaken ? 'pending' : 'dropped';
-}
-
-/**
- * Ends the lease after the node's timer has stalled: the ticks undercounted the time, so it may
- * have expired.
- */
-export function expireLease(raft: Raft): void {
-  recordInput(raft, { kind: 'expireLease' });
-  endLease(raft.reads);
 }
 
 /**

@@ -1,5 +1,5 @@
-// The reads that a leader has yet to confirm, and its lease: data only. `read-index.ts` says how
-// they are confirmed (dissertation 6.4).
+// The reads that a leader has yet to confirm: data only. `read-index.ts` says how they are
+// confirmed (dissertation 6.4).
 
 import { LazyMap } from '../base/lazy-collections.ts';
 import type { LogIndex, ReplicaId } from './types.ts';
@@ -16,7 +16,6 @@ export interface ReadRound {
   readonly index: LogIndex;
   /** `leaderTicks` when the round's first heartbeats were sent. */
   readonly sentAtTick: number;
-  /** Empty in a round that only extends the lease. */
   readonly requests: readonly ReadRequest[];
 }
 
@@ -33,11 +32,9 @@ export interface ReadIndexState {
   postponed: ReadRequest[];
   /** Ticks since this replica became leader. */
   leaderTicks: number;
-  /** Lease mode: `sentAtTick` of the latest confirmed round. */
-  leaseFromTick: number | undefined;
-  /** Rounds up to this one do not extend the lease: the clock stood still after they were sent. */
-  leaseFloorRound: number;
-  /** Lease mode: leadership was offered to another replica in this term, which ends the lease. */
+  /** `sentAtTick` of the latest confirmed round. */
+  confirmedTick: number | undefined;
+  /** Leadership was offered to another replica in this term, so the node must take no lease. */
   isLeaseForfeited: boolean;
 }
 
@@ -49,8 +46,7 @@ export function newReadIndexState(): ReadIndexState {
     waitingCount: 0,
     postponed: [],
     leaderTicks: 0,
-    leaseFromTick: undefined,
-    leaseFloorRound: 0,
+    confirmedTick: undefined,
     isLeaseForfeited: false,
   };
 }
@@ -62,12 +58,6 @@ export function resetReads(reads: ReadIndexState): void {
   reads.waitingCount = 0;
   reads.postponed.length = 0;
   reads.leaderTicks = 0;
-  reads.leaseFromTick = undefined;
+  reads.confirmedTick = undefined;
   reads.isLeaseForfeited = false;
-}
-
-/** Ends the lease. Only a round that begins after this call can renew it. */
-export function endLease(reads: ReadIndexState): void {
-  reads.leaseFromTick = undefined;
-  reads.leaseFloorRound = reads.lastRound;
 }

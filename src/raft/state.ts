@@ -70,16 +70,10 @@ export interface RaftConfig {
   /** Ask for pre-votes before campaigning (thesis 9.6). */
   readonly preVote: boolean;
   /**
-   * `safe`: a round of heartbeats confirms each read index. `lease`: none is needed while the
-   * leader's lease is valid (thesis 6.4.1). A lease relies on clocks and requires `checkQuorum`.
+   * Repeat `timeoutNow` at every tick of a transfer. Absent in the scenarios of etcd/raft, and in
+   * the crash reports of releases before 0.8.0.
    */
-  readonly reads: 'safe' | 'lease';
-  /**
-   * Lease reads: how much faster another replica's clock may run, as a fraction in [0, 1). The
-   * lease lasts floor((electionTicks − 1) × (1 − bound)) ticks, counted from when the heartbeats of
-   * a confirmed round were sent.
-   */
-  readonly clockDriftBound: number;
+  readonly repeatTimeoutNow?: boolean;
   /** Refuse configuration changes that cannot be applied. Off only in scripted test scenarios. */
   readonly confChangeValidation: boolean;
   /** A leader that is no longer a voter steps down as soon as the change is applied. */
@@ -125,16 +119,9 @@ export interface RaftState {
   randomizedElectionTicks: number;
   /**
    * The factor by which the node has lengthened the election timeout: the waits before a campaign
-   * and before a quorum check. Votes and leases go by the configured timeout. Invariant: a positive
-   * integer.
+   * and before a quorum check. Votes go by the configured timeout. Invariant: a positive integer.
    */
   electionScale: number;
-  /**
-   * Lease mode: ticks for which this replica neither votes nor campaigns, except in a leadership
-   * transfer. The lease of a leader relies on it: each message from the leader renews this embargo,
-   * a restarted replica begins with one, and a later term does not end it.
-   */
-  voteEmbargoTicks: number;
 
   // Leader only.
   /** The target of a leadership transfer, during which proposals are refused (thesis 3.10). */
@@ -189,9 +176,6 @@ export function newRaftState(config: RaftConfig): RaftState {
     heartbeatElapsed: 0,
     randomizedElectionTicks: config.electionTicks,
     electionScale: 1,
-    // A replica that was never in a term has promised nothing.
-    voteEmbargoTicks:
-      config.reads === 'lease' && initial.hardState.term > 0 ? config.electionTicks : 0,
     transferee: undefined,
     transferElapsed: 0,
     pendingConfChangeIndex: 0,
@@ -249,10 +233,5 @@ function checkConfig(config: RaftConfig): void {
   assert(config.inflightMessagesMax > 0, 'inflightMessagesMax is positive');
   assert(config.inflightBytesMax >= config.appendBytesMax, 'a full append fits in the window');
   assert(config.pendingReadsMax > 0, 'pendingReadsMax is positive');
-  assert(config.reads === 'safe' || config.checkQuorum, 'lease reads need check-quorum');
-  assert(
-    config.clockDriftBound >= 0 && config.clockDriftBound < 1,
-    'clockDriftBound is a fraction',
-  );
   assert(config.priority >= 0 && config.priority <= priorityMax, 'priority is 0 … priorityMax');
 }

@@ -18,11 +18,11 @@ export type TraceEvent =
   | { readonly type: 'campaignSkipped'; readonly reason: string }
   | { readonly type: 'snapshotRestored'; readonly index: LogIndex }
   | { readonly type: 'snapshotIgnored'; readonly index: LogIndex; readonly reason: string }
-  | { readonly type: 'transferStarted' | 'transferAborted'; readonly transferee: ReplicaId }
-  | { readonly type: 'forgetLeaderRefused' };
+  | { readonly type: 'transferStarted' | 'transferAborted'; readonly transferee: ReplicaId };
 
 export type IgnoreReason =
   | 'olderTerm'
+  /** The replica hears from a leader. */
   | 'leaseHeld'
   | 'unknownPeer'
   | 'notForThisRole'

@@ -317,6 +317,20 @@ test('the parts of a replica import only those that ARCHITECTURE.md lists below 
   expectNone(upwardImports('src/node/replica', order));
 });
 
+test('only the core makes Raft messages', () => {
+  const names =
+    'appendEntries|requestVote|heartbeat|installSnapshot|timeoutNow|transferLeadership|readIndex';
+  const literal = new RegExp(`\\btype: '(?:${names})(?:Response)?'`);
+  const offenders = code.flatMap((file) =>
+    file.lines.flatMap((line, at) => (literal.test(line) ? `${file.path}:${at + 1}` : [])),
+  );
+  expectOnly(offenders, {
+    'src/raft/': 'the core',
+    'src/transport/frames/frame-decoder.ts': 'decodes what the core of a peer has made',
+    'src/testing/': 'has samples for transports, and checks what cores send',
+  });
+});
+
 test('messages are built on routing, and a service on its instance', () => {
   const parts = ['services/events', 'services/messages', 'services/calls', 'routing', 'sessions'];
   expectNone(upwardImports('src/node/api', [...parts, 'state']));

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { must } from '../../src/base/assert.ts';
-import { lostElections } from '../../src/cluster/placement.ts';
+import { lostAfterTimeouts } from '../../src/cluster/placement.ts';
 import type { BalanceReport, BalanceStep } from '../../src/node/shared/api/balance.ts';
 import { membersOf } from './changing-cluster.ts';
 import { electionMs, type NodeCluster } from './node-cluster.ts';
@@ -40,7 +40,7 @@ export function placesOf(cluster: NodeCluster): string[] {
 export async function giveUp(cluster: NodeCluster, nodeId: string): Promise<void> {
   const { layers } = cluster.seat(await cluster.leader(0));
   const watched = layers?.control.balance.watch?.nodes.get(nodeId);
-  must(watched, 'the balancer knows the node').lastSeenAt -= lostElections;
+  must(watched, 'the balancer knows the node').lastSeenAt -= lostAfterTimeouts;
 }
 
 /** The steps that any node has logged. */

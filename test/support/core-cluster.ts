@@ -147,8 +147,6 @@ const defaultOptions = {
   pendingReadsMax: 64,
   checkQuorum: false,
   preVote: false,
-  reads: 'safe',
-  clockDriftBound: 0,
   confChangeValidation: true,
   stepDownOnRemoval: true,
   priority: priorityMax,
@@ -430,8 +428,6 @@ export function elect(cluster: CoreCluster, id: ReplicaId): void {
 /** A cluster that has settled under leader 1. */
 export function ledCluster(options: Partial<ClusterOptions> = {}): CoreCluster {
   const cluster = newCluster({ voters: [1, 2, 3], ...options });
-  // With lease reads a start may be a restart that forgot a promise; here it is the first one.
-  for (const { state } of cluster.replicas.values()) state.voteEmbargoTicks = 0;
   elect(cluster, 1);
   // Followers learn by a heartbeat what was committed last.
   pass(cluster, 2);

@@ -10,6 +10,7 @@ import {
   campaign,
   forgetLeader,
   readIndex,
+  repeatVoteRequests,
   reportSnapshot,
   reportUnreachable,
   stepDown,
@@ -64,9 +65,7 @@ export interface ScheduleResult {
 interface Run {
   readonly cluster: CoreCluster;
   readonly random: Random;
-  /**
-   * Clocks go equally fast, as lease reads demand: everybody ticks once before anybody ticks twice.
-   */
+  /** Clocks go equally fast: everybody ticks once before anybody ticks twice. */
   readonly isLockstep: boolean;
   readonly isAsync: boolean;
   readonly canChangeMembers: boolean;
@@ -103,17 +102,17 @@ export function randomRun(options: ScheduleOptions): ScheduleResult {
 function openRun(options: ScheduleOptions): Run {
   const { seed, replicaCount, asyncStorageWrites, recordingBytesMax } = options;
   const random = seededRandom(seed);
-  const reads = chance(random, 30) ? 'lease' : 'safe';
+  const isLockstep = chance(random, 30);
   const voters = Array.from({ length: replicaCount }, (_, i) => i + 1);
   const strangers = Array.from({ length: strangerCount }, (_, i) => replicaCount + 1 + i);
-  const checkQuorum = reads === 'lease' || chance(random, 50);
+  const checkQuorum = isLockstep || chance(random, 50);
   const preVote = chance(random, 50);
   const cluster = newCluster({
     voters,
     strangers,
     seed,
     asyncStorageWrites,
-    reads,
+    repeatTimeoutNow: preVote,
     checkQuorum,
     preVote,
     stepDownOnRemoval: chance(random, 80),
@@ -130,7 +129,7 @@ function openRun(options: ScheduleOptions): Run {
   return {
     cluster,
     random,
-    isLockstep: reads === 'lease',
+    isLockstep,
     // Without both, a replica with old members and a high term may stay unheard (see
     // `handleOlderTerm`).
     canChangeMembers: checkQuorum || preVote,
@@ -364,7 +363,9 @@ function reportSome(run: Run): void {
 
 function campaignSome(run: Run): void {
   const replica = someReplica(run);
-  if (replica !== undefined) campaign(replica.state);
+  if (replica === undefined) return;
+  repeatVoteRequests(replica.state);
+  campaign(replica.state);
 }
 
 function giveUpSome(run: Run): void {

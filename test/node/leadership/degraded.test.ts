@@ -3,8 +3,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { timeoutLimits } from '../../../src/node/replica/elections/own-stalls.ts';
 import { stallLimits } from '../../../src/node/replica/leadership/stalls.ts';
-import { timeoutLimits } from '../../../src/node/replica/ticks/own-stalls.ts';
 import type { FrameItem, TransportContext } from '../../../src/ports/transport.ts';
 import type { MemoryDelivery } from '../../../src/transport/memory.ts';
 import { withoutMap } from '../../support/earlier-version.ts';

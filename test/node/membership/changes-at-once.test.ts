@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isKommanderError } from '../../../src/base/errors.ts';
-import { lostElections } from '../../../src/cluster/placement.ts';
+import { lostAfterTimeouts } from '../../../src/cluster/placement.ts';
 import type { KommanderNode } from '../../../src/node/shared/api/node.ts';
 import { hasty, placesOf } from '../../support/balanced-cluster.ts';
 import { joinAll, rosterOf } from '../../support/changing-cluster.ts';
@@ -195,7 +195,7 @@ test('the balancer replaces a node that is lost during its readmission (slow)', 
   await readmitSlowly(scene);
   await scene.crash('d');
   await scene.drive(scene.a.setBalance({ paused: false }));
-  await scene.run((lostElections + 20) * electionMs);
+  await scene.run((lostAfterTimeouts + 20) * electionMs);
   assert.match(placesOf(scene).join(), /^[abce]{3}\/$/);
 });
 

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { lostElections } from '../../../src/cluster/placement.ts';
+import { lostAfterTimeouts } from '../../../src/cluster/placement.ts';
 import { replacedElections } from '../../../src/cluster/standbys.ts';
 import type { Finding } from '../../../src/node/shared/api/diagnosis.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
@@ -12,7 +12,7 @@ import { electionMs, nodeCluster } from '../../support/node-cluster.ts';
 import { type StandbyCluster, standbyCluster } from '../../support/standby-cluster.ts';
 
 const replacedMs = replacedElections * electionMs;
-const lostMs = lostElections * electionMs;
+const lostMs = lostAfterTimeouts * electionMs;
 const replacements = Object.entries({ a: 'd', b: 'e', c: 'f' });
 
 function votersOf(cluster: StandbyCluster, nodeId: string): string[] {

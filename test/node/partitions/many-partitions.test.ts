@@ -4,10 +4,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../../src/base/assert.ts';
+import { campaignsMax, lonelyCampaignsMax } from '../../../src/node/replica/elections/campaigns.ts';
 import { transfersMax } from '../../../src/node/replica/leadership/handing-over.ts';
 import { massEventsMax } from '../../../src/node/replica/mass-events.ts';
 import { uncrowdedPartitionsMax } from '../../../src/node/replica/replicas.ts';
-import { campaignsMax, lonelyCampaignsMax } from '../../../src/node/replica/ticks/campaigns.ts';
 import {
   electionMs,
   nodeCluster,

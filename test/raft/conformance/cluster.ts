@@ -48,7 +48,6 @@ export interface NodeOptions {
   readonly applyingBytesMax: number;
   readonly preVote: boolean;
   readonly checkQuorum: boolean;
-  readonly reads: 'safe' | 'lease';
   readonly confChangeValidation: boolean;
   readonly stepDownOnRemoval: boolean;
 }
@@ -64,7 +63,6 @@ export const defaultNodeOptions: NodeOptions = {
   applyingBytesMax: Number.POSITIVE_INFINITY,
   preVote: false,
   checkQuorum: false,
-  reads: 'safe',
   confChangeValidation: true,
   stepDownOnRemoval: false,
 };
@@ -190,8 +188,6 @@ function openNode(id: ReplicaId, options: NodeOptions): Node {
     pendingReadsMax: 1_000,
     checkQuorum: options.checkQuorum,
     preVote: options.preVote,
-    reads: options.reads,
-    clockDriftBound: 0,
     confChangeValidation: options.confChangeValidation,
     stepDownOnRemoval: options.stepDownOnRemoval,
     priority: priorityMax,

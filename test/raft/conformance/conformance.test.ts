@@ -19,7 +19,7 @@ import { areEqual, comparableLines, diffLines, formatDiff } from './compare.ts';
 import { DataFileError, parseDataFile } from './data-file.ts';
 import { openInteractionDriver } from './interaction-driver.ts';
 import { openQuorumDriver } from './quorum-driver.ts';
-import { replayFolder, summaryOf } from './runner.ts';
+import { leftOutFile, replayFolder, summaryOf } from './runner.ts';
 
 /** The data is not part of the project. If this variable names it, its tests are never skipped. */
 const etcdData = process.env.ETCD_RAFT_DATA ?? '';
@@ -41,7 +41,7 @@ function runMain(...args: readonly string[]): { status: number | null; lines: re
  */
 function separatorCount(folder: string): number {
   const files = readdirSync(folder, { recursive: true, encoding: 'utf8' });
-  const texts = files.filter((file) => file.endsWith('.txt'));
+  const texts = files.filter((file) => file.endsWith('.txt') && !file.endsWith(leftOutFile));
   return texts
     .flatMap((file) => readFileSync(join(folder, file), 'utf8').split('\n'))
     .filter((line) => line === '----').length;
@@ -142,7 +142,7 @@ describe('the conformance runner', () => {
       try {
         cpSync(etcdData, folder, { recursive: true });
         const files = readdirSync(folder, { recursive: true, encoding: 'utf8' })
-          .filter((file) => file.endsWith('.txt'))
+          .filter((file) => file.endsWith('.txt') && !file.endsWith(leftOutFile))
           .map((file) => join(folder, file));
         for (const file of files) spoilLastExpectation(file);
         const tally = replayFolder(folder);

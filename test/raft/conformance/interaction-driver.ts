@@ -196,11 +196,10 @@ const nodeArguments: Readonly<
   'step-down-on-removal': flag((options, value) => {
     options.stepDownOnRemoval = value;
   }),
-  'read-only': (options, arg) => {
+  'read-only': (_options, arg) => {
     const value = singleValue(arg);
-    if (value === 'safe') options.reads = 'safe';
-    else if (value === 'lease-based') options.reads = 'lease';
-    else throw new DirectiveError(`"${value}" is no kind of read`);
+    if (value !== 'safe')
+      throw new DirectiveError(`"${value}" is no kind of read that the core has`);
   },
 };
 

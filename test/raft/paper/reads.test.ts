@@ -1,23 +1,13 @@
 // §8 of the paper and chapter 6 of the dissertation: reads that are linearizable without a log
-// entry. 6.4: the leader proves by a round of heartbeats that it still leads; 6.4.1: for a while
-// after such a round a lease proves it.
+// entry. 6.4: the leader proves by a round of heartbeats that it still leads.
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import {
-  campaign,
-  expireLease,
-  forgetLeader,
-  readIndex,
-  stepDown,
-  transferLeadership,
-} from '../../../src/raft/raft.ts';
+import { campaign, readIndex, stepDown } from '../../../src/raft/raft.ts';
 import type { ReplicaId } from '../../../src/raft/types.ts';
 import {
   act,
-  type ClusterOptions,
   type CoreCluster,
-  crash,
   deliver,
   elect,
   heal,
@@ -30,7 +20,6 @@ import {
   pass,
   proposeTexts,
   replicaOf,
-  restart,
   settle,
   stateOf,
   tickOne,
@@ -38,7 +27,6 @@ import {
   work,
   workDisk,
 } from '../../support/core-cluster.ts';
-import { heartbeatOf, voteOf, voteRequestOf } from '../../support/core-messages.ts';
 
 function ask(cluster: CoreCluster, id: ReplicaId, context: number): 'pending' | 'dropped' {
   return act(cluster, id, (state) => readIndex(state, context));
@@ -255,230 +243,5 @@ describe('§8, thesis 6.4: the read index', () => {
     pass(cluster, 2);
     assert.equal(answersOf(cluster, 1).length, 3);
     assert.equal(ask(cluster, 1, 6), 'pending');
-  });
-});
-
-const leaseOptions = { reads: 'lease', checkQuorum: true } as const;
-
-/** Leader 1 holds a lease that was confirmed just now. */
-function leasedCluster(options: Partial<ClusterOptions> = {}): CoreCluster {
-  const cluster = ledCluster({ ...leaseOptions, ...options });
-  pass(cluster, 4);
-  partition(cluster, [1]);
-  assert.deepEqual(readNow(cluster, 1), true, 'the lease is there');
-  return cluster;
-}
-
-let lastContext = 1_000;
-
-/** Whether a question is answered without a message. */
-function readNow(cluster: CoreCluster, id: ReplicaId): boolean {
-  lastContext += 1;
-  const context = lastContext;
-  if (ask(cluster, id, context) === 'dropped') return false;
-  work(cluster, id);
-  return replicaOf(cluster, id).readStates.some((read) => read.context === context);
-}
-
-describe('thesis 6.4.1: leases', () => {
-  it('a lease goes on without reads, heartbeat by heartbeat', () => {
-    const cluster = ledCluster(leaseOptions);
-    pass(cluster, 100);
-    partition(cluster, [1]);
-    assert.equal(readNow(cluster, 1), true);
-  });
-
-  it('a lease goes on when answers take longer than a heartbeat interval', () => {
-    const cluster = ledCluster(leaseOptions);
-    for (let i = 0; i < 40; i++) {
-      for (const id of [1, 2, 3]) tickOne(cluster, id);
-      // Everything arrives three ticks late.
-      const due = cluster.network.splice(0);
-      for (const id of [1, 2, 3]) work(cluster, id);
-      if (i % 3 === 0) for (const message of due) deliver(cluster, message);
-      else cluster.network.unshift(...due);
-    }
-    assert.deepEqual(leadersOf(cluster), [1]);
-    assert.equal(readNow(cluster, 1), true);
-  });
-
-  it('a lease ends one tick before a follower may vote for somebody else', () => {
-    const cluster = leasedCluster();
-    let ticks = 0;
-    while (readNow(cluster, 1) && ticks < 50) {
-      tickOne(cluster, 1);
-      ticks += 1;
-    }
-    assert.ok(ticks <= 9, `${ticks} ticks of 10`);
-    assert.ok(ticks >= 7, `${ticks} ticks of 10`);
-  });
-
-  it('a lease counts from when the heartbeats were sent, however late their answers come', () => {
-    const cluster = ledCluster(leaseOptions);
-    pass(cluster, 4);
-    tickOne(cluster, 1, 2);
-    work(cluster, 1);
-    for (const heartbeat of intercept(cluster, 'heartbeat')) deliver(cluster, heartbeat);
-    for (const id of [2, 3]) work(cluster, id);
-    const answers = intercept(cluster, 'heartbeatResponse');
-    assert.equal(answers.length, 2);
-    partition(cluster, [1]);
-    tickOne(cluster, 1, 6);
-    for (const answer of answers) deliver(cluster, answer);
-    assert.equal(readNow(cluster, 1), true, 'six ticks of nine are over');
-    tickOne(cluster, 1, 3);
-    assert.deepEqual(leadersOf(cluster), [1]);
-    assert.equal(readNow(cluster, 1), false);
-  });
-
-  it('a lease is shorter by the bound on clock drift', () => {
-    const cluster = leasedCluster({ clockDriftBound: 0.5 });
-    tickOne(cluster, 1, 4);
-    assert.equal(readNow(cluster, 1), false);
-  });
-
-  it('a paused leader has no lease until a round that began afterwards is confirmed', () => {
-    const cluster = leasedCluster();
-    act(cluster, 1, expireLease);
-    assert.equal(readNow(cluster, 1), false);
-    heal(cluster);
-    pass(cluster, 4);
-    partition(cluster, [1]);
-    assert.equal(readNow(cluster, 1), true);
-  });
-
-  it('an answer that waited through the pause does not bring the lease back', () => {
-    const cluster = ledCluster(leaseOptions);
-    pass(cluster, 3);
-    tickOne(cluster, 1, 1);
-    work(cluster, 1);
-    for (const heartbeat of intercept(cluster, 'heartbeat')) deliver(cluster, heartbeat);
-    for (const id of [2, 3]) work(cluster, id);
-    const answers = intercept(cluster, 'heartbeatResponse');
-    assert.ok(answers.length > 0);
-    act(cluster, 1, expireLease);
-    for (const answer of answers) deliver(cluster, answer);
-    partition(cluster, [1]);
-    assert.equal(readNow(cluster, 1), false);
-  });
-
-  it('a leader that offered leadership to somebody has no lease in this term any more', () => {
-    const cluster = ledCluster(leaseOptions);
-    pass(cluster, 4);
-    act(cluster, 1, (state) => transferLeadership(state, 2));
-    partition(cluster, [1]);
-    assert.equal(readNow(cluster, 1), false);
-    heal(cluster);
-    cluster.isLost = ({ type }) => type === 'timeoutNow' || type === 'requestVote';
-    cluster.network = [];
-    pass(cluster, 30);
-    if (stateOf(cluster, 1).role === 'leader') {
-      partition(cluster, [1]);
-      assert.equal(readNow(cluster, 1), false);
-    }
-  });
-
-  it('a new leader has no lease before a round of its own is confirmed', () => {
-    const cluster = ledCluster(leaseOptions);
-    act(cluster, 1, (state) => transferLeadership(state, 2));
-    settle(cluster);
-    assert.deepEqual(leadersOf(cluster), [2]);
-    partition(cluster, [2]);
-    assert.equal(readNow(cluster, 2), false);
-  });
-
-  it('a follower does not help to depose the leader whose message it took', () => {
-    const cluster = ledCluster(leaseOptions);
-    const request = voteRequestOf({ from: 3, to: 2, term: 9 }, { index: 9, term: 2 });
-    deliver(cluster, heartbeatOf({ from: 1, to: 2, term: 2 }));
-    tickOne(cluster, 2, 9);
-    deliver(cluster, request);
-    assert.equal(stateOf(cluster, 2).currentTerm, 2);
-    tickOne(cluster, 2, 1);
-    deliver(cluster, request);
-    assert.equal(stateOf(cluster, 2).currentTerm, 9);
-  });
-
-  it('a later term that it hears of does not free it from the promise', () => {
-    const cluster = ledCluster(leaseOptions);
-    deliver(cluster, heartbeatOf({ from: 1, to: 2, term: 2 }));
-    // A late refusal, of a replica that was cut off and campaigned alone.
-    deliver(cluster, voteOf({ from: 3, to: 2, term: 8 }, { rejected: true }));
-    assert.equal(stateOf(cluster, 2).currentTerm, 8);
-    for (const term of [8, 9]) {
-      deliver(cluster, voteRequestOf({ from: 3, to: 2, term }, { index: 9, term: 2 }));
-      work(cluster, 2);
-      assert.equal(stateOf(cluster, 2).votedFor, undefined, `term ${term}`);
-    }
-  });
-
-  it('a follower that was restarted keeps a promise that it may have given', () => {
-    const cluster = ledCluster(leaseOptions);
-    crash(cluster, 2);
-    restart(cluster, 2);
-    const request = voteRequestOf({ from: 3, to: 2, term: 9 }, { index: 9, term: 2 });
-    tickOne(cluster, 2, 9);
-    deliver(cluster, request);
-    assert.equal(stateOf(cluster, 2).currentTerm, 2);
-    tickOne(cluster, 2, 1);
-    deliver(cluster, request);
-    assert.equal(stateOf(cluster, 2).votedFor, 3);
-  });
-
-  it('a follower does not campaign itself while the leader may rely on it', () => {
-    const cluster = ledCluster(leaseOptions);
-    deliver(cluster, heartbeatOf({ from: 1, to: 2, term: 2 }));
-    act(cluster, 2, campaign);
-    assert.equal(stateOf(cluster, 2).role, 'follower');
-    tickOne(cluster, 2, 30);
-    assert.equal(stateOf(cluster, 2).currentTerm > 2, true, 'later it does');
-  });
-
-  it('a follower does not forget its leader', () => {
-    const cluster = ledCluster(leaseOptions);
-    act(cluster, 2, forgetLeader);
-    assert.equal(stateOf(cluster, 2).leader, 1);
-  });
-
-  it('a lease read never misses what a newer leader committed, whoever is cut off when', () => {
-    for (let cutAfter = 0; cutAfter < 6; cutAfter++) {
-      const cluster = ledCluster({ ...leaseOptions, seed: cutAfter + 1 });
-      pass(cluster, cutAfter);
-      partition(cluster, [1]);
-      for (let tick = 0; tick < 60; tick++) {
-        // Followers tick first: their clocks are ahead by the most that is possible.
-        for (const id of [2, 3, 1]) {
-          tickOne(cluster, id);
-          settle(cluster);
-          for (const leader of leadersOf(cluster)) {
-            if (leader !== 1) proposeTexts(cluster, leader, `t${tick}`);
-          }
-          settle(cluster);
-          const committed = cluster.safety.highestCommitIndex;
-          if (stateOf(cluster, 1).role === 'leader' && readNow(cluster, 1)) {
-            assert.ok((replicaOf(cluster, 1).readStates.at(-1)?.index ?? 0) >= committed);
-          }
-        }
-      }
-      assert.ok(leadersOf(cluster).some((id) => id !== 1));
-    }
-  });
-
-  it('lease reads demand the quorum check', () => {
-    assert.throws(
-      () => newCluster({ voters: [1], reads: 'lease', checkQuorum: false }),
-      /lease reads need check-quorum/,
-    );
-  });
-
-  it('rounds that nobody answers do not pile up', () => {
-    const cluster = ledCluster({ ...leaseOptions, electionTicks: 100, snapshotTicks: 200 });
-    partition(cluster, [1]);
-    let most = 0;
-    for (let i = 0; i < 199; i++) {
-      tickOne(cluster, 1);
-      most = Math.max(most, stateOf(cluster, 1).reads.rounds.length);
-    }
-    assert.ok(most > 10 && most <= 50, `${most} rounds: one for each heartbeat of a lease`);
   });
 });

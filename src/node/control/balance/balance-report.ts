@@ -7,7 +7,12 @@ import type { Move } from '../../../cluster/balance-layout.ts';
 import { planBalance } from '../../../cluster/balance-plan.ts';
 import { hostProblem } from '../../../cluster/hosts.ts';
 import { mapLimits } from '../../../cluster/partition-map.ts';
-import { lostElections, nodeStates, type PlacedNode, roleIn } from '../../../cluster/placement.ts';
+import {
+  lostAfterTimeouts,
+  nodeStates,
+  type PlacedNode,
+  roleIn,
+} from '../../../cluster/placement.ts';
 import { placementShortage, votersOf } from '../../../cluster/placement-repair.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
@@ -131,7 +136,7 @@ function nodeProblem(control: Control, { nodeId, state, isLost }: PlacedNode): s
   if (state === 'slow') return `${nodeId} is slow, or was lately; check its disk and its processor`;
   if (state !== 'unreachable') return undefined;
   const since = isLost
-    ? ` for more than ${(lostElections * control.settings.electionMs) / 1_000} s`
+    ? ` for more than ${(lostAfterTimeouts * control.settings.electionMs) / 1_000} s`
     : '';
   return `${nodeId} has not answered${since}; start it, or remove it from the cluster`;
 }

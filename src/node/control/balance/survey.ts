@@ -16,7 +16,7 @@ import {
 } from '../../../cluster/load.ts';
 import { lastingMembers } from '../../../cluster/member-plan.ts';
 import { changeOf } from '../../../cluster/partition-map.ts';
-import { demandOf, lostElections, type PlacedNode } from '../../../cluster/placement.ts';
+import { demandOf, lostAfterTimeouts, type PlacedNode } from '../../../cluster/placement.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { ReplicaId } from '../../../raft/types.ts';
@@ -145,7 +145,7 @@ function withHealth(watch: Watch, node: PlacedNode, now: number): PlacedNode {
   return {
     ...node,
     state: isSlow ? 'slow' : node.state,
-    isLost: now - lastSeenAt >= lostElections,
+    isLost: now - lastSeenAt >= lostAfterTimeouts,
   };
 }
 

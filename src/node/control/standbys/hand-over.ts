@@ -3,7 +3,7 @@
 // nodes finish if they have a quorum without it.
 
 import { waitUnless } from '../../../base/wait-unless.ts';
-import { lostElections } from '../../../cluster/placement.ts';
+import { lostAfterTimeouts } from '../../../cluster/placement.ts';
 import { awaitsStandby, replacedElections } from '../../../cluster/standbys.ts';
 import { votersOf } from '../../../raft/membership.ts';
 import { hasReplica, lacksQuorum, type Partition } from '../../replica/index.ts';
@@ -22,7 +22,7 @@ const stuckMsMax = 10_000;
 /**
  * Resolves when this node has no vote, or no standby can take it. It goes on while votes move,
  * because other voters may be stopping too, and leave no quorum to finish the work. It gives up
- * when none has moved for `replacedElections` or `stuckMsMax`, and after `lostElections` in all.
+ * when none has moved for `replacedElections` or `stuckMsMax`, and after `lostAfterTimeouts` in all.
  * Never rejects.
  */
 export async function handVotesOver(control: Control): Promise<void> {
@@ -43,7 +43,7 @@ export async function handVotesOver(control: Control): Promise<void> {
     return nowMs(control) - last.atMs >= stuckMs;
   };
   const stop = new AbortController();
-  const deadlineMs = nowMs(control) + lostElections * settings.electionMs;
+  const deadlineMs = nowMs(control) + lostAfterTimeouts * settings.electionMs;
   const operation = {
     ...backgroundOperation(control),
     limits: { deadlineMs, signal: stop.signal },
@@ -57,6 +57,16 @@ export async function handVotesOver(control: Control): Promise<void> {
   control.observe({ level: 'warn', name: 'voters-wait', fields: { reason } });
 }
 
+/**
+ * After each survey, the first case that applies decides:
+ *
+ * | the survey shows                                      | this node                     |
+ * |-------------------------------------------------------|-------------------------------|
+ * | it has no vote, and no unfinished change involves it  | makes that durable, and ends  |
+ * | a vote can move, or a standby is catching up          | surveys again                 |
+ * | it has left partition 0, and a change is under way    | surveys again                 |
+ * | nobody can take its votes                             | ends, and keeps them          |
+ */
 async function giveVotes(operation: Operation, voted: readonly Partition[]): Promise<void> {
   const { control } = operation;
   const { nodeId } = control.settings;

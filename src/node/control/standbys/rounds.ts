@@ -8,7 +8,7 @@
 import { isKommanderError } from '../../../base/errors.ts';
 import { messageOf } from '../../../base/thrown.ts';
 import { partitionIdsOf } from '../../../cluster/partition-map.ts';
-import { hasReachableMajority, lostElections } from '../../../cluster/placement.ts';
+import { hasReachableMajority, lostAfterTimeouts } from '../../../cluster/placement.ts';
 import { votersOf } from '../../../cluster/placement-repair.ts';
 import { dueRemovals, expectsVoteChange } from '../../../cluster/standbys.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -142,7 +142,7 @@ async function remove(
       wanted: Object.fromEntries(nodeIds.map((nodeId) => [nodeId, 'removed'])),
       partitionIds: partitionIdsOf(control.cluster.map),
       isPlan: false,
-      deadlineMs: nowMs(control) + lostElections * control.settings.electionMs,
+      deadlineMs: nowMs(control) + lostAfterTimeouts * control.settings.electionMs,
       signal,
     });
     for (const peer of removed)

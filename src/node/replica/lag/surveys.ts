@@ -21,6 +21,7 @@ import { type LogIndex, type ReplicaId, Role } from '../../../raft/types.ts';
 import type { Topic } from '../../peers/index.ts';
 import { callPeer, isUnknownCall } from '../../peers/index.ts';
 import { limitsIn } from '../../shared/index.ts';
+import { ownTimeoutMs, rememberedScale } from '../elections/own-stalls.ts';
 import { logGivenAway } from '../leadership/giving-up.ts';
 import { transferTo } from '../leadership/handing-over.ts';
 import { observeMassEvent } from '../mass-events.ts';
@@ -29,8 +30,7 @@ import { wakeFeeds } from '../state/feed.ts';
 import { isLagging } from '../state/lag.ts';
 import { isRunning, type Partition } from '../state/partition.ts';
 import { isSwitching } from '../state/services/steps.ts';
-import type { PulseExchange } from '../state/ticks/quiet.ts';
-import { ownTimeoutMs, rememberedScale } from '../ticks/own-stalls.ts';
+import type { PulseExchange } from '../state/sleep.ts';
 import { cannotStore, committedIndex, notePeerPositions } from './lagging-replica.ts';
 
 export const lagLimits = {

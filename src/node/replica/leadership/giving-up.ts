@@ -4,7 +4,7 @@
 
 import { must } from '../../../base/assert.ts';
 import { Lane } from '../../../ports/transport.ts';
-import { successors } from '../../../raft/raft.ts';
+import { handOverAtOnce, successors } from '../../../raft/raft.ts';
 import { nowMs } from '../../shared/index.ts';
 import { observeMassEvent } from '../mass-events.ts';
 import { isLeading } from '../replicas.ts';
@@ -34,13 +34,12 @@ export function tryHandOverAtOnce(replicas: Replicas, partition: Partition): boo
   const successor = successors(raft).find((id) => replicas.peers.nodeIds.has(id));
   if (successor === undefined) return false;
   const peer = must(replicas.peers.nodeIds.get(successor), 'the successor has a node');
-  const { id: from, currentTerm: term } = raft;
   // The message follows the entries in the bulk lane: a successor without them could lose the
   // election to a voter that has more.
   replicas.peers.outbox.queue(peer, Lane.bulk, {
     kind: 'raft',
     partitionId: partition.id,
-    message: { type: 'timeoutNow', from, to: successor, term },
+    message: handOverAtOnce(raft, successor),
   });
   return true;
 }

@@ -10,9 +10,9 @@ import type { Wait } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import { observeMassEvent } from '../mass-events.ts';
 import { leaderNode, replicaOf } from '../replicas.ts';
+import { heartbeatGapTicks } from '../sending/pacing.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import { heartbeatGapTicks } from '../ticks/pacing.ts';
 import { markDirty, watch } from '../turns.ts';
 import { noLeader } from './errors.ts';
 

@@ -6,12 +6,15 @@
 import type { FrameItem, NodeId } from '../../../ports/transport.ts';
 import type { PeerMessage } from '../../../raft/types.ts';
 import { awaitsFirstGossip, noteReceiving } from '../../peers/index.ts';
+import { meetRival } from '../elections/campaigns.ts';
 import { noteLeaderPosition } from '../lag/lagging-replica.ts';
 import { showsLostLog } from '../membership/denials.ts';
 import { handlePropose, handleProposeResponse, refuseStray } from '../proposals/forwarded.ts';
 import { screenAppend } from '../ranges/message-filter.ts';
 import { breaksPromise } from '../reads/promises.ts';
+import { noteAcknowledged } from '../sending/calling-followers.ts';
 import { passesSkipGate } from '../skip-gate.ts';
+import { noteCandidate } from '../sleep/sleeping.ts';
 import {
   beginSnapshotReceive,
   endSnapshotReceive,
@@ -23,10 +26,6 @@ import { handleSnapshotProgress } from '../snapshots/sending.ts';
 import type { Replicas } from '../state/context.ts';
 import { isInDoubt, isUnusable, type Partition } from '../state/partition.ts';
 import { isDiskFull, isQueueFull } from '../storage/queue.ts';
-import { noteAcknowledged } from '../ticks/calling-followers.ts';
-import { tryOutbid } from '../ticks/campaigns.ts';
-import { noteCandidate } from '../ticks/sleeping.ts';
-import { yieldToRival } from '../ticks/timeouts.ts';
 import { hurryForPeer, markIfWorking, stepPartition } from '../turns.ts';
 import { tryStepForRead } from './read-messages.ts';
 
@@ -111,11 +110,9 @@ function receiveMessage(
     return;
   }
   if (message.type === 'requestVote') {
-    // The request may wake a sleeping replica. If it has crossed this replica's own request for a
-    // pre-vote, `tryOutbid` may drop it and repeat that one, to avoid a split vote.
+    // The request may wake a sleeping replica.
     noteCandidate(replicas, partition, message.from);
-    if (tryOutbid(replicas, partition, message)) return;
-    yieldToRival(replicas, partition, message);
+    if (!meetRival(replicas, partition, message)) return;
   }
   // A busy leader times the acknowledgements of the followers on which callers wait
   // (`callingFollowers`).

@@ -2,16 +2,17 @@
 // the deadlines of their callers. A node may have thousands of partitions, so two things save work:
 //
 // - An idle partition sleeps (`quiescence.sleep`): its core gets no ticks, so it sends no
-// heartbeats and
-//   starts no elections. A tick visits only the watched partitions. Whatever touches a partition
-//   makes it watched, and it stays watched while its core needs ticks or a caller has a deadline.
+//   heartbeats and starts no elections. A tick visits only the watched partitions. Whatever touches
+//   a partition makes it watched, and it stays so while its core needs ticks or a caller has a
+//   deadline.
 // - Only a limited number of campaigns begin in one tick. The other partitions wait in a queue
-//   (`quiescence.isQueued`).
+//   (`electionTiming.isQueued`).
 
 import { forgetLeader, hasReady, isCampaignDue, shrink, tick } from '../../../raft/raft.ts';
 import { nowMs } from '../../shared/index.ts';
+import { nextCampaigns, queueCampaign } from '../elections/campaigns.ts';
+import { adaptTimeout } from '../elections/timeouts.ts';
 import { cannotStore, needsLagCheck } from '../lag/lagging-replica.ts';
-import { repeatHandOver } from '../leadership/handing-over.ts';
 import { expireLeaderWaits } from '../leadership/leadership.ts';
 import { advanceReadmissions, noteCommitIndex } from '../membership/readmission-leader.ts';
 import { proposalTimedOut } from '../proposals/errors.ts';
@@ -19,13 +20,11 @@ import { expireProposals } from '../proposals/proposals.ts';
 import { awaitsPromise } from '../reads/promises.ts';
 import { sweepReads } from '../reads/reads.ts';
 import { hearsLeader, isCrowded } from '../replicas.ts';
+import { reviewSleep } from '../sleep/sleeping.ts';
 import type { Replicas } from '../state/context.ts';
 import { isLagging } from '../state/lag.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
 import { isQueueFull } from '../storage/queue.ts';
-import { nextCampaigns, queueCampaign } from '../ticks/campaigns.ts';
-import { reviewSleep } from '../ticks/sleeping.ts';
-import { adaptTimeout } from '../ticks/timeouts.ts';
 import { guard, markDirty, unwatch, watch } from '../turns.ts';
 
 /** Gives a tick to the cores that are awake. */
@@ -96,7 +95,6 @@ function forgetSilentLeader(replicas: Replicas, partition: Partition): void {
 function tickCore(replicas: Replicas, partition: Partition): void {
   guard(replicas, partition, () => {
     tick(partition.raft);
-    repeatHandOver(replicas, partition);
     if (hasReady(partition.raft)) markDirty(replicas, partition);
   });
 }
@@ -107,11 +105,12 @@ function hasCallers({ proposals, reads, leadership, membership }: Partition): bo
 }
 
 function needsTimer(replicas: Replicas, partition: Partition): boolean {
-  const { raft, quiescence, machine, keyRange } = partition;
-  // A replica that has stopped while asleep (`ticks/sleeping.ts`) has yet to tell its peers.
+  const { raft, quiescence, electionTiming, machine, keyRange } = partition;
+  // A replica that has stopped while asleep (`sleep/sleeping.ts`) has yet to tell its peers.
   if (partition.stopError !== undefined) return quiescence.sleep !== undefined;
   if (hasReplica(partition) ? needsLagCheck(partition) : isLagging(partition)) return true;
-  const isWaiting = quiescence.sleep !== undefined || (quiescence.isQueued && isCampaignDue(raft));
+  const isWaiting =
+    quiescence.sleep !== undefined || (electionTiming.isQueued && isCampaignDue(raft));
   if (!isWaiting && hasReplica(partition)) return true;
   if (replicas.turns.dirty.has(partition) || !partition.pages.isEmpty()) return true;
   if (isWaiting) return false;

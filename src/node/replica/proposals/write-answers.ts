@@ -13,10 +13,10 @@
 
 import type { CommitResult, Wait } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
+import { isFar, roundTripMsOf } from '../sending/distance.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { type Answers, portionWritesMin } from '../state/proposals.ts';
-import { isFar, roundTripMsOf } from '../ticks/distance.ts';
 
 /** The target for the time that the callers of one portion run, as a share of a round trip. */
 const portionShare = 1 / 12;

@@ -2,6 +2,14 @@
 // leader ends the transfer that is under way (`resumed-transfer.ts`). The receiver lets the leader
 // send as many pieces (chunks) as its window allows, times them, and drops them. So it loses
 // nothing of the transfer if its own link or disk is the slow part, or both senders are slow.
+//
+// | the timing shows                                     | the transfer                |
+// |------------------------------------------------------|-----------------------------|
+// | no piece of the rival has arrived                    | goes on                     |
+// | pieces wait for this node's disk                     | goes on                     |
+// | the rival would need half the remaining time or more | goes on                     |
+// | the rival would need less                            | goes on, but is outrun      |
+// | it has been outrun for as long as the rival needs    | is replaced by the rival    |
 
 import {
   Lane,

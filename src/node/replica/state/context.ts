@@ -11,6 +11,7 @@ import type { Shared, WaitLimits } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import type { AppendPause } from './appending.ts';
 import { type Comparisons, newComparisons } from './divergence.ts';
+import { newOwnStalls, type OwnStalls } from './elections.ts';
 import { type NodeLag, newNodeLag } from './lag.ts';
 import type { LeaderSurveys, Stall } from './leadership.ts';
 import type { VoterCheck } from './membership.ts';
@@ -20,13 +21,12 @@ import type { Partition } from './partition.ts';
 import { type Answers, newAnswers } from './proposals.ts';
 import { type NodeRanges, newNodeRanges } from './ranges.ts';
 import type { LeasePromises } from './reads.ts';
+import type { Batches } from './sending/batching.ts';
+import { newPacing, type Pacing } from './sending/pacing.ts';
 import { newServiceSteps, type ServiceSteps } from './services/steps.ts';
 import { newSessionWork, type SessionWork } from './sessions.ts';
 import { newSkips, type Skips } from './skips.ts';
-import type { Batches } from './ticks/batching.ts';
-import { newPacing, type Pacing } from './ticks/pacing.ts';
-import type { NodeQuiet } from './ticks/quiet.ts';
-import { newOwnStalls, type OwnStalls } from './ticks/timeouts.ts';
+import type { NodeQuiet } from './sleep.ts';
 import {
   type CheckpointSchedule,
   type NodeSnapshots,
@@ -108,8 +108,10 @@ export interface Replicas extends Shared {
   readonly partitions: Map<PartitionId, Partition>;
   /** The work that the main loop and the tick timer have to do. */
   readonly turns: Turns;
-  /** Queued campaigns, and the node-to-node heartbeats that let idle partitions sleep. */
-  readonly quiescence: NodeQuiet<Partition>;
+  /** Partitions that wait for their turn to campaign, each once. @owner replica/elections */
+  readonly campaigners: Partition[];
+  /** The node-to-node heartbeats that let idle partitions sleep. */
+  readonly quiescence: NodeQuiet;
   /** The commit indexes that busy leaders have not yet sent to their followers. */
   readonly pacing: Pacing<Partition>;
   /** The busy leaders that hold appends back from followers outside their quorum. */
@@ -157,7 +159,8 @@ export function newReplicas(
     ...dependencies,
     partitions: new Map(),
     turns: newTurns(shared.settings.clock),
-    quiescence: { campaigners: [], pulseExchanges: new Map() },
+    campaigners: [],
+    quiescence: { pulseExchanges: new Map() },
     pacing: newPacing(),
     batches: { holdingPartitions: new Set(), timer: undefined },
     appendPause: { timer: undefined, waitingPartitions: new Set() },

@@ -7,7 +7,7 @@
 // identifies a write. A position in that sequence (`place`) is an index with `chain`, the hash of
 // all entries up to it.
 
-import { lostElections } from '../../../cluster/placement.ts';
+import { lostAfterTimeouts } from '../../../cluster/placement.ts';
 import { crashReportOf } from '../../../node/replica/crash-reports/crash-report.ts';
 import { isApplierBusy } from '../../../node/replica/state/apply.ts';
 import { decodePayload, payloadType } from '../../../node/shared/formats/payload.ts';
@@ -62,7 +62,7 @@ export async function waitUntilSettled(world: World): Promise<void> {
     recoveryElections +
     (world.ranges?.hasPlacements ? balanceElections : 0) +
     // A machine that is ended last is removed only after this time.
-    (settings.keepsVoters ? lostElections + recoveryElections : 0);
+    (settings.keepsVoters ? lostAfterTimeouts + recoveryElections : 0);
   const baseDeadlineMs = time.monotonicMs() + elections * settings.electionMs + recoveryMs;
   let endMs = baseDeadlineMs;
   for (;;) {

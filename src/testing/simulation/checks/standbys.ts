@@ -10,7 +10,7 @@
 
 import { must } from '../../../base/assert.ts';
 import { partitionIdsOf } from '../../../cluster/partition-map.ts';
-import { demandOf, lostElections } from '../../../cluster/placement.ts';
+import { demandOf, lostAfterTimeouts } from '../../../cluster/placement.ts';
 import type { RosterMember } from '../../../cluster/roster.ts';
 import { replacedElections } from '../../../cluster/standbys.ts';
 import { hasContact } from '../../../node/peers/contact.ts';
@@ -49,7 +49,7 @@ export function noteAbsences(world: World): void {
     const elections = absentMs / world.settings.electionMs / measuredShare;
     const isStopping = hostOf(world, nodeId).nodeProcess?.layers?.lifecycle.isClosing === true;
     if (isStopping || elections >= replacedElections) mayLoseVote.add(nodeId);
-    if (elections >= lostElections) mayBeRemoved.add(nodeId);
+    if (elections >= lostAfterTimeouts) mayBeRemoved.add(nodeId);
     const { nodeProcess } = hostOf(world, nodeId);
     if (!ableAtMs.has(nodeId) || !nodeProcess || !isUnable(nodeProcess))
       ableAtMs.set(nodeId, nowMs);

@@ -3,7 +3,7 @@
 // cluster. A replacement that has begun is finished, also after the faults.
 
 import type { Random } from '../../../base/random.ts';
-import { lostElections } from '../../../cluster/placement.ts';
+import { lostAfterTimeouts } from '../../../cluster/placement.ts';
 import { unreadyReasons } from '../../../node/api/readiness/verdict.ts';
 import { isJoint } from '../../../raft/membership.ts';
 import { checkMayBeReady, groupOf } from '../checks/standbys.ts';
@@ -60,7 +60,7 @@ export function stayAway(world: World, random: Random): void {
   const { nodeProcess } = anyOf(random, machinesOf(world)) ?? {};
   if (nodeProcess === undefined) return;
   endProcess(world, nodeProcess, oneOf(random, ['kill', 'power'] as const));
-  const elections = oneOf(random, [0, 10, 30, lostElections]) + random.below(20);
+  const elections = oneOf(random, [0, 10, 30, lostAfterTimeouts]) + random.below(20);
   const awayMs = elections * world.settings.electionMs;
   startLater(world, nodeProcess.host, awayMs);
   // Sometimes the platform waits for the machine, so that no new one takes its vote.

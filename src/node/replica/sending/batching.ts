@@ -22,7 +22,7 @@ import {
 import { isNodeStopped, nowMs } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import { type Batching, newBatching } from '../state/ticks/batching.ts';
+import { type Batching, newBatching } from '../state/sending/batching.ts';
 import { sendMessage } from '../turns.ts';
 import {
   distrustCallingFollowers,
@@ -165,8 +165,8 @@ export function tryBatch(replicas: Replicas, partition: Partition, next: AppendE
 export function tryHoldRound(replicas: Replicas, partition: Partition, beat: Heartbeat): boolean {
   const { batching, raft } = partition;
   // Hold nothing until a quorum has confirmed a heartbeat round that began in this tick
-  // (`leaseFromTick`). That includes the tick's own heartbeat.
-  if (batching === undefined || raft.reads.leaseFromTick !== raft.reads.leaderTicks) return false;
+  // (`confirmedTick`). That includes the tick's own heartbeat.
+  if (batching === undefined || raft.reads.confirmedTick !== raft.reads.leaderTicks) return false;
   const position = batching.byRound.indexOf(beat.to);
   if (position < batching.neededCount || batching.confState !== raft.confState) return false;
   if (!mayHold(replicas, partition)) return false;

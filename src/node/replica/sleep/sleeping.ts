@@ -15,7 +15,7 @@ import { type ReplicaId, Role } from '../../../raft/types.ts';
 import { isCrowded } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import { isRunning, type Partition } from '../state/partition.ts';
-import type { Notice, PulseExchange, Sleep } from '../state/ticks/quiet.ts';
+import type { Notice, PulseExchange, Sleep } from '../state/sleep.ts';
 import { guard, watch } from '../turns.ts';
 
 /**

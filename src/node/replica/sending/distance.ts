@@ -5,7 +5,7 @@
 import { nowMs } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { Pace } from '../state/ticks/pacing.ts';
+import type { Pace } from '../state/sending/pacing.ts';
 
 /** A minimum may grow by this factor with each sample: with default ticks, it doubles in 17 s. */
 const agingFactor = 1.002;

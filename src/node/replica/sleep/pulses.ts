@@ -19,7 +19,7 @@ import {
   type Notice,
   newExchange,
   type PulseExchange,
-} from '../state/ticks/quiet.ts';
+} from '../state/sleep.ts';
 import { guard, scheduleTurn } from '../turns.ts';
 import { dismissFollower, handleNotice, wake } from './sleeping.ts';
 

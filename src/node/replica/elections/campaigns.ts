@@ -2,19 +2,15 @@
 // Also avoids split votes: among so many partitions, some would have several in a row. A node is
 // "crowded" if it has more than 256 partitions.
 
-import { lastTerm } from '../../../raft/log.ts';
-import { campaign, isCampaignDue } from '../../../raft/raft.ts';
+import { campaign, isCampaignDue, restartElectionTimer } from '../../../raft/raft.ts';
 import type { StorageAppend } from '../../../raft/ready.ts';
-import {
-  type Message,
-  type RequestVote,
-  type RequestVoteResponse,
-  Role,
-} from '../../../raft/types.ts';
+import { breakTie } from '../../../raft/ties.ts';
+import type { Message, RequestVote, RequestVoteResponse } from '../../../raft/types.ts';
 import { isCrowded } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { guard, markDirty, sendMessage, stepPartition } from '../turns.ts';
+import { delayNextCampaign } from './timeouts.ts';
 
 /** Campaigns that the timers of the application's partitions start in one tick. */
 export const campaignsMax = 128;
@@ -29,9 +25,9 @@ export const lonelyCampaignsMax = 8;
  * until then.
  */
 export function queueCampaign(replicas: Replicas, partition: Partition): void {
-  if (partition.quiescence.isQueued) return;
-  partition.quiescence.isQueued = true;
-  replicas.quiescence.campaigners.push(partition);
+  if (partition.electionTiming.isQueued) return;
+  partition.electionTiming.isQueued = true;
+  replicas.campaigners.push(partition);
 }
 
 /**
@@ -43,11 +39,11 @@ export function nextCampaigns(replicas: Replicas, urgent: Partition[]): Set<Part
   const isIsolated = exchanges.length > 0 && exchanges.every(({ state }) => state === 'down');
   const countMax = isIsolated && isCrowded(replicas) ? lonelyCampaignsMax : campaignsMax;
   const next = new Set<Partition>();
-  for (const waiting of [urgent, replicas.quiescence.campaigners]) {
+  for (const waiting of [urgent, replicas.campaigners]) {
     while (waiting.length > 0 && next.size < countMax) {
       const doAllFit = next.size + waiting.length <= countMax;
       for (const partition of doAllFit ? waiting.splice(0) : [takeRandom(replicas, waiting)]) {
-        if (waiting !== urgent) partition.quiescence.isQueued = false;
+        if (waiting !== urgent) partition.electionTiming.isQueued = false;
         // Another replica may have campaigned meanwhile.
         if (isCampaignDue(partition.raft)) next.add(partition);
       }
@@ -57,17 +53,20 @@ export function nextCampaigns(replicas: Replicas, urgent: Partition[]): Set<Part
 }
 
 /**
- * Breaks a tie between two pre-candidates with equal logs, whose requests for a pre-vote have
- * crossed. If each granted the other's request, both would campaign, and might split the vote. So
- * on a crowded node, one of the two (see `outranks`) repeats its own request instead of answering,
- * and wins.
- * @returns whether this replica did, so that the peer's request is to be dropped
+ * Does what `breakTie` decides about a request that has crossed this replica's own.
+ * @returns whether the request is still to be answered
  */
-export function tryOutbid(replicas: Replicas, partition: Partition, request: RequestVote): boolean {
-  if (!outranks(replicas, partition, request)) return false;
-  guard(replicas, partition, () => campaign(partition.raft));
-  markDirty(replicas, partition);
-  return true;
+export function meetRival(replicas: Replicas, partition: Partition, request: RequestVote): boolean {
+  const { raft, id } = partition;
+  const decision = breakTie(raft, request, isCrowded(replicas) ? id : undefined);
+  if (decision === 'insist') {
+    guard(replicas, partition, () => campaign(raft));
+    markDirty(replicas, partition);
+  } else if (decision === 'yield') {
+    guard(replicas, partition, () => restartElectionTimer(raft));
+    delayNextCampaign(partition);
+  }
+  return decision !== 'insist';
 }
 
 /**
@@ -93,20 +92,6 @@ export function sendPreVotes(
 
 function isGrantedPreVote(message: Message): message is RequestVoteResponse {
   return message.type === 'requestVoteResponse' && message.preVote && !message.rejected;
-}
-
-/**
- * Whether this replica wins the tie: the lower replica id does in even partitions, else the higher.
- */
-function outranks(replicas: Replicas, { id, raft }: Partition, request: RequestVote): boolean {
-  if (!isCrowded(replicas) || !request.preVote || raft.role !== Role.preCandidate) return false;
-  // A replica that cannot win must not block the other for ever.
-  if (2 * raft.electionElapsed >= replicas.settings.electionTicks) return false;
-  const { term, lastLogIndex, lastLogTerm, from } = request;
-  const isEqual = lastLogIndex === raft.log.lastIndex && lastLogTerm === lastTerm(raft.log);
-  return (
-    isEqual && term === raft.currentTerm + 1 && (id % 2 === 0 ? raft.id < from : raft.id > from)
-  );
 }
 
 /**

@@ -19,9 +19,10 @@ import {
   Role,
   type Term,
 } from '../../../raft/types.ts';
+import { rememberedScale } from '../elections/own-stalls.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import { newPace, type Pace } from '../state/ticks/pacing.ts';
+import { newPace, type Pace } from '../state/sending/pacing.ts';
 import { scheduleTurn, sendMessage } from '../turns.ts';
 import {
   endBatching,
@@ -33,7 +34,6 @@ import {
   tryHoldRound,
 } from './batching.ts';
 import { timeAppend } from './distance.ts';
-import { rememberedScale } from './own-stalls.ts';
 
 /**
  * After this many appends, each within `streakGapTicks` of the one before, another one is expected.
@@ -109,7 +109,7 @@ export function sendPaced(replicas: Replicas, partition: Partition, message: Pee
   } else if (message.type === 'readIndexResponse') {
     const { reads } = partition.raft;
     // If a quorum has confirmed a read in this tick, note which followers were the quickest.
-    if (reads.leaseFromTick === reads.leaderTicks) noteRoundConfirmed(replicas, partition);
+    if (reads.confirmedTick === reads.leaderTicks) noteRoundConfirmed(replicas, partition);
     noteReader(replicas, partition, message.to);
   } else if (message.type !== 'heartbeatResponse' && message.type !== 'readIndex') {
     endBatching(replicas, partition);

@@ -7,7 +7,7 @@ import type { AppendEntriesResponse, ReplicaId } from '../../../raft/types.ts';
 import { nowMs } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { Batching } from '../state/ticks/batching.ts';
+import type { Batching } from '../state/sending/batching.ts';
 
 /** A follower counts as calling for so many ticks after its last call. */
 const callingTicks = 20;

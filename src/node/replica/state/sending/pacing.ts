@@ -1,5 +1,5 @@
 // What a leader keeps in order to leave out redundant heartbeats and commit notices
-// (`ticks/pacing.ts`). A commit notice is an append without entries, which only tells a follower
+// (`sending/pacing.ts`). A commit notice is an append without entries, which only tells a follower
 // the commit index. While appends follow each other closely (a streak), the next one is likely to
 // carry that index anyway, so the notice is held back.
 
@@ -24,7 +24,7 @@ export interface Pace {
   beatAtTick: number;
   beatIndex: LogIndex;
   previousBeatIndex: LogIndex;
-  /** The append that is timed (`ticks/distance.ts`), until it is synced and committed. */
+  /** The append that is timed (`sending/distance.ts`), until it is synced and committed. */
   timedTerm: Term;
   timedAtMs: number;
   timedSyncIndex: LogIndex | undefined;

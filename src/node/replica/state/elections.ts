@@ -1,6 +1,6 @@
-// What lengthens an election timeout (`ticks/timeouts.ts`).
+// What lengthens an election timeout, or puts a campaign off.
 
-import type { Term } from '../../../../raft/types.ts';
+import type { Term } from '../../../raft/types.ts';
 
 /** Something that has taken longer than half an election timeout. */
 export interface Delay {
@@ -31,6 +31,8 @@ export interface ElectionTiming {
   readonly slowQuorum: Delay;
   /** The term in which it lets the other replicas campaign first. */
   yieldingTerm: Term | undefined;
+  /** Whether the partition is in `campaigners`. */
+  isQueued: boolean;
 }
 
 function noDelay(): Delay {
@@ -42,5 +44,11 @@ export function newOwnStalls(): OwnStalls {
 }
 
 export function newElectionTiming(): ElectionTiming {
-  return { campaignTerm: 0, campaignSinceTick: 0, slowQuorum: noDelay(), yieldingTerm: undefined };
+  return {
+    campaignTerm: 0,
+    campaignSinceTick: 0,
+    slowQuorum: noDelay(),
+    yieldingTerm: undefined,
+    isQueued: false,
+  };
 }

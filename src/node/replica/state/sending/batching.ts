@@ -1,4 +1,4 @@
-// The state for `ticks/batching.ts`. A busy leader sends each append at once only to the quickest
+// The state for `sending/batching.ts`. A busy leader sends each append at once only to the quickest
 // followers that make a quorum with it. For the other followers it holds the entries back, and
 // flushes them as a batch from time to time, so that they sync once for many writes. The heartbeats
 // that confirm a round of reads are held back in the same way.
@@ -53,7 +53,7 @@ export interface Batching {
   checkedRound: number;
 }
 
-/** A follower whose own callers wait for entries (`ticks/calling-followers.ts`). */
+/** A follower whose own callers wait for entries (`sending/calling-followers.ts`). */
 export interface CallingFollower {
   calledAtTick: number;
   /** The batches since the last one that it has acknowledged in time. */

@@ -2,7 +2,7 @@
 // in one slow command, so its own stalls tell a node how long to wait for others (`timeouts.ts`).
 
 import type { Replicas } from '../state/context.ts';
-import type { Delay } from '../state/ticks/timeouts.ts';
+import type { Delay } from '../state/elections.ts';
 
 export const timeoutLimits = {
   /** The largest multiple of the configured timeout. */

@@ -4,18 +4,16 @@
 // numbered notices that a replica has fallen asleep or woken, each of which is repeated until the
 // peer confirms it.
 
-import type { Timestamp } from '../../../../ports/clock.ts';
-import type { NodeId } from '../../../../ports/transport.ts';
-import type { PartitionId } from '../../../../ports/wal.ts';
-import type { LogPosition } from '../../../../raft/log.ts';
-import type { LogIndex, ReplicaId } from '../../../../raft/types.ts';
+import type { Timestamp } from '../../../ports/clock.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogPosition } from '../../../raft/log.ts';
+import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
 
-/** Whether one replica sleeps, is about to, or waits to campaign. */
+/** Whether one replica sleeps, or is about to. */
 export interface Quiescence {
   /** Present while the core gets no ticks. */
   sleep: Sleep | undefined;
-  /** Whether the partition is in `campaigners`. */
-  isQueued: boolean;
   /** The ticks for which this leader has been awake with a log that ends at `idleIndex`. */
   idleTicks: number;
   idleIndex: LogIndex;
@@ -68,16 +66,14 @@ export interface PulseExchange {
   noticeCount: number;
 }
 
-/** The campaigns and pulses of a node. */
-export interface NodeQuiet<Partition> {
-  /** Partitions that wait for their turn to campaign (`ticks/campaigns.ts`), each at most once. */
-  readonly campaigners: Partition[];
+/** The pulses of a node. */
+export interface NodeQuiet {
   /** By the peer's current replica id. */
   readonly pulseExchanges: Map<ReplicaId, PulseExchange>;
 }
 
 export function newQuiet(): Quiescence {
-  return { sleep: undefined, isQueued: false, idleTicks: 0, idleIndex: 0 };
+  return { sleep: undefined, idleTicks: 0, idleIndex: 0 };
 }
 
 export function newExchange(peer: NodeId, replicaId: ReplicaId): PulseExchange {

@@ -2,17 +2,24 @@
 // decision is made anew at every tick, so nothing that is over delays an election. To Raft, a
 // longer timeout is a slower clock, so safety does not depend on anything here.
 // docs/internals/raft.md#the-election-timeout-adapts has the reasons.
+//
+// | the replica                           | its scale                                         |
+// |---------------------------------------|---------------------------------------------------|
+// | a leader without an active quorum     | that of the voters that it needs (`leaderScale`)  |
+// | a candidate that a quorum may answer  | the maximum                                       |
+// | any other                             | that of its leader or candidate (`stalledScale`)  |
+// | one that has lost a tie, or given way | at least `yieldingScale`, until there is a leader |
 
 import { assert } from '../../../base/assert.ts';
-import { lastTerm } from '../../../raft/log.ts';
+import { isRecentlyActive } from '../../../raft/election.ts';
 import { votersOf } from '../../../raft/membership.ts';
-import { voteResult } from '../../../raft/quorum.ts';
-import { type Raft, restartElectionTimer, scaleElectionTimeout } from '../../../raft/raft.ts';
-import { type ReplicaId, type RequestVote, Role } from '../../../raft/types.ts';
+import { isQuorum } from '../../../raft/quorum.ts';
+import { type Raft, repeatVoteRequests, scaleElectionTimeout } from '../../../raft/raft.ts';
+import { type ReplicaId, Role } from '../../../raft/types.ts';
 import { isTakingPart, type Peer } from '../../peers/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import { guard, markDirty, sendMessage } from '../turns.ts';
+import { guard, markDirty } from '../turns.ts';
 import { noteDelay, rememberedScale, scaleAt, timeoutLimits } from './own-stalls.ts';
 
 /** Timeouts are drawn between one and two configured ones, so a doubled one ends after them all. */
@@ -41,17 +48,16 @@ function waitingScale(replicas: Replicas, partition: Partition): number {
     raft.votes.has(id) || id === raft.id || connectedPeer(replicas, id) !== undefined;
   // A vote may wait for a disk, a blocked event loop or a long link. Another campaign would need
   // the same voters.
-  if (raft.role === Role.candidate && !isAnswered(raft) && isQuorum(raft, isAwaited))
+  if (raft.role === Role.candidate && !isAnswered(raft) && isQuorum(raft.confState, isAwaited))
     return timeoutLimits.scaleMax;
   return stalledScale(replicas, raft.leader ?? raft.votedFor);
 }
 
 /** A leader waits longer only for voters without which it lacks a quorum. */
 function leaderScale(replicas: Replicas, { raft, electionTiming }: Partition): number {
-  const isActive = (id: ReplicaId): boolean =>
-    id === raft.id || raft.progress.get(id)?.isRecentlyActive === true;
+  const isActive = (id: ReplicaId): boolean => isRecentlyActive(raft, id);
   const { slowQuorum } = electionTiming;
-  if (isQuorum(raft, isActive)) {
+  if (isQuorum(raft.confState, isActive)) {
     if (raft.electionScale > 1) noteDelay(replicas, slowQuorum, raft.electionElapsed);
     return 1;
   }
@@ -62,7 +68,7 @@ function leaderScale(replicas: Replicas, { raft, electionTiming }: Partition): n
     const sinceTick = Math.min(checkedAtTick, peer.lastSeenTick);
     return Math.max(stalledScale(replicas, id), scaleAt(replicas, slowQuorum, sinceTick));
   };
-  if (!isQuorum(raft, (id) => isActive(id) || scaleFor(id) > 1)) return 1;
+  if (!isQuorum(raft.confState, (id) => isActive(id) || scaleFor(id) > 1)) return 1;
   return Math.max(...votersOf(raft.confState).map(scaleFor));
 }
 
@@ -85,9 +91,8 @@ function stalledScale(replicas: Replicas, id: ReplicaId | undefined): number {
 }
 
 /**
- * A candidate that waits for a quorum repeats its request twice per election timeout. That makes up
- * for a lost message, and restarts the timers of those who have voted for it, so they need no
- * longer timeout. A candidate that is not in contact with a quorum must not hold them back.
+ * A candidate that waits for a quorum repeats its request twice per election timeout. That restarts
+ * the timers of its voters, so one that is not in contact with a quorum must not hold them back.
  */
 function continueCampaign(replicas: Replicas, partition: Partition): void {
   const { raft, electionTiming: timing } = partition;
@@ -101,20 +106,8 @@ function continueCampaign(replicas: Replicas, partition: Partition): void {
   noteDelay(replicas, timing.slowQuorum, ticks);
   if (ticks % Math.floor(settings.electionTicks / 2) !== 0) return;
   const isInContact = (id: ReplicaId): boolean => id === raft.id || hears(replicas, id);
-  if (isQuorum(raft, (id) => raft.votes.has(id)) || !isQuorum(raft, isInContact)) return;
-  for (const to of votersOf(raft.confState)) {
-    if (to === raft.id) continue;
-    sendMessage(replicas, partition, {
-      type: 'requestVote',
-      from: raft.id,
-      to,
-      term: raft.currentTerm,
-      preVote: false,
-      lastLogIndex: raft.log.lastIndex,
-      lastLogTerm: lastTerm(raft.log),
-      leadershipTransfer: false,
-    });
-  }
+  if (!isQuorum(raft.confState, isInContact)) return;
+  guard(replicas, partition, () => repeatVoteRequests(raft));
   markDirty(replicas, partition);
 }
 
@@ -128,25 +121,7 @@ function hears(replicas: Replicas, id: ReplicaId): boolean {
 
 /** Whether a quorum has granted or refused its vote, and the candidate's own vote is durable. */
 function isAnswered(raft: Raft): boolean {
-  return raft.votes.has(raft.id) && isQuorum(raft, (id) => raft.votes.has(id));
-}
-
-/**
- * Of two candidates in one term, the one with the shorter log, or else the higher id, lets the
- * other campaign first if the vote is split. Random timeouts cannot part them on a link whose round
- * trip is longer than the timeout.
- */
-export function yieldToRival(replicas: Replicas, partition: Partition, request: RequestVote): void {
-  const { raft } = partition;
-  if (request.preVote || request.term !== raft.currentTerm) return;
-  if (raft.votedFor !== raft.id || raft.leader !== undefined) return;
-  const rivalsLead =
-    request.lastLogTerm - lastTerm(raft.log) ||
-    request.lastLogIndex - raft.log.lastIndex ||
-    raft.id - request.from;
-  if (rivalsLead < 0) return;
-  guard(replicas, partition, () => restartElectionTimer(raft));
-  delayNextCampaign(partition);
+  return raft.votes.has(raft.id) && isQuorum(raft.confState, (id) => raft.votes.has(id));
 }
 
 /** Lets the other replicas campaign before this one. */
@@ -157,9 +132,4 @@ export function delayNextCampaign({ electionTiming, raft }: Partition): void {
 function connectedPeer({ peers }: Replicas, id: ReplicaId): Peer | undefined {
   const peer = peers.table.get(peers.nodeIds.get(id) ?? '');
   return isTakingPart(peer) ? peer : undefined;
-}
-
-function isQuorum({ confState }: Raft, counts: (id: ReplicaId) => boolean): boolean {
-  const votes = new Map(votersOf(confState).map((id) => [id, counts(id)]));
-  return voteResult(confState, votes) === 'won';
 }

@@ -8,7 +8,7 @@ import { connect, layersOf } from '../../../../test/support/layers.ts';
 import { decode, encode } from '../../../base/codec.ts';
 import type { PulseItem } from '../../../ports/transport.ts';
 import type { Partition } from '../state/partition.ts';
-import { type Notice, newQuiet } from '../state/ticks/quiet.ts';
+import { type Notice, newQuiet } from '../state/sleep.ts';
 import { handlePulse, noticesCodec, noticesMax, reviewExchanges, sendPulses } from './pulses.ts';
 import { reviewSleep } from './sleeping.ts';
 
