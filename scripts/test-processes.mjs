@@ -3,7 +3,7 @@
 // same, and share it, along with the code that V8 has optimised. Plain JavaScript for Node 20, like
 // all that `npm test` needs first.
 
-import { mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { root } from './bootstrap.mjs';
@@ -53,6 +53,38 @@ export function testFiles() {
         .map((name) => path.posix.join(folder, ...name.split(path.sep))),
     )
     .sort();
+}
+
+/**
+ * The test files in a folder. One that is named without `src` or `test` is looked for in both.
+ *
+ * @param {string} folder
+ */
+export function testFilesIn(folder) {
+  const prefixes = ['', 'src', 'test'].map((top) =>
+    path.posix.join(top, ...folder.split(path.sep), '/'),
+  );
+  return testFiles().filter((file) => prefixes.some((prefix) => file.startsWith(prefix)));
+}
+
+/**
+ * Whether these tests, or the files outside `src` that they name, may use the built package.
+ *
+ * @param {readonly string[]} files
+ */
+export function needBuild(files) {
+  const reached = new Set(files);
+  for (const file of reached) {
+    if (!existsSync(path.join(root, file))) continue;
+    const source = sourceOf(file);
+    if (/\bdist\b|\bexamples\/|'pack'|(?:from |\(|node_modules\/)['"]?kommander['"/]/.test(source))
+      return true;
+    for (const [, name = ''] of source.matchAll(/'(\.\.?\/[^']+\.(?:ts|mjs))'/g)) {
+      const named = path.posix.join(file, '..', name);
+      if (!named.startsWith('src/')) reached.add(named);
+    }
+  }
+  return false;
 }
 
 /** @param {string} file */

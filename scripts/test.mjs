@@ -1,15 +1,17 @@
-// `npm test [-- file or pattern …] [-- --test-option …]`: installs and builds if needed, then runs
+// `npm test [-- folder, file or pattern …] [-- --test-option …]`: sets up if needed, then runs
 // Node's test runner. It leaves out the slow tests, and prints only a line for each folder
 // (`test-reporter.mjs`), unless files or names are asked for. `npm run soak` runs all tests at full
 // size (`test/support/test-size.ts`), from a new seed each time.
 
 import process from 'node:process';
-import { become, build, note } from './bootstrap.mjs';
+import { become, build, install, note } from './bootstrap.mjs';
 import {
   isSlowFile,
+  needBuild,
   slowMark,
   slowTestCount,
   testFiles,
+  testFilesIn,
   testProcesses,
 } from './test-processes.mjs';
 import { prepareRunner, watchdogOption } from './test-runner.mjs';
@@ -32,7 +34,13 @@ if (isSoak) {
   );
 }
 
-build();
+const areFolders = patterns.length > 0 && patterns.every((each) => testFilesIn(each).length > 0);
+const named = [
+  ...new Set(patterns.flatMap((each) => (testFilesIn(each).length > 0 ? testFilesIn(each) : each))),
+];
+
+if (areFolders && !needBuild(named)) install();
+else build();
 become([
   ...prepareRunner(
     isSoak ? 7_200_000 : undefined,
@@ -44,7 +52,8 @@ become([
 ]);
 
 function selection() {
-  if (patterns.length > 0) return patterns;
+  if (areFolders) return testProcesses(named, 'folders');
+  if (patterns.length > 0) return named;
   if (!isQuick) return testProcesses(testFiles(), 'all');
   const files = testFiles().filter((file) => !isSlowFile(file));
   const testCount = files.reduce((sum, file) => sum + slowTestCount(file), 0);
