@@ -3,21 +3,32 @@
 // together are joined into one file, `joined.js`, in that folder. Every other module keeps its own
 // file. No code is copied, so a process has each module once.
 
-import { readFileSync } from 'node:fs';
+import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { rollup } from 'rollup';
+import { compacted } from './compact-module.mjs';
 
 /** Fewer modules than this are not worth the loss of their names in a stack trace. */
-const joinedMin = 4;
+const joinedMin = 3;
+
+/** The modules of Node.js that edge runtimes offer too. */
+const ofEdgeRuntimes = /^node:(?:assert|async_hooks|buffer|events|util)\b/;
 
 /**
- * Every node loads protobuf, whose 66 modules would be a sixth of its start. Connect must use the
- * same copy. Both stay among the dependencies, so that an audit of an application sees them.
+ * Of these, a bundler can take a part that needs less than the module's imports do, but only if the
+ * module has a file of its own. `test/package/package.test.ts` bundles each such export.
  */
-const includedPackage = /^@(?:bufbuild|connectrpc)\//;
-/** Where their code and its licences go. */
-const packagesFolder = 'packages/';
+const partlyPortable = [
+  'node/replica/snapshots/stored.js',
+  'services/commands/operations.js',
+  'services/commands/schema.js',
+  'services/service/formats.js',
+  'services/service/message-addresses.js',
+  'services/service/versions.js',
+  'sqlite/driver/calls.js',
+  'sqlite/driver/driver.js',
+  'sqlite/numbered-parameters.js',
+];
 
 /**
  * @param {string} from the folder with the compiled modules
@@ -25,43 +36,45 @@ const packagesFolder = 'packages/';
  * @returns {Promise<Map<string, string>>} the text of each file, by its path
  */
 export async function joinedModules(from, entries) {
-  const isOwn = (/** @type {string} */ id) => id.startsWith(from);
-  const nameOf = (/** @type {string} */ id) =>
-    (isOwn(id)
-      ? path.relative(from, id)
-      : id.replace(/.*node_modules./, packagesFolder)
-    ).replaceAll(path.sep, '/');
-  /** @type {Set<string>} */
-  const notices = new Set();
+  const nameOf = (/** @type {string} */ id) => path.relative(from, id).replaceAll(path.sep, '/');
   const bundle = await rollup({
     input: Object.fromEntries(entries.map((file) => [file, path.join(from, file)])),
-    external: (id) => !id.startsWith('.') && !path.isAbsolute(id) && !includedPackage.test(id),
+    external: (id) => !id.startsWith('.') && !path.isAbsolute(id),
     preserveEntrySignatures: 'strict',
     plugins: [
       {
         name: 'modules',
-        resolveId: (id) =>
-          includedPackage.test(id) ? fileURLToPath(import.meta.resolve(id)) : null,
-        load(id) {
-          const text = readFileSync(id, 'utf8');
-          // Our own code runs whole, as in the tests. Of a package, only what it uses is taken.
-          if (isOwn(id))
-            return { code: withSourceName(text, nameOf(id)), moduleSideEffects: 'no-treeshake' };
-          notices.add(/^\/\/ Copyright.*\n(?:\/\/.*\n)*/.exec(text)?.[0] ?? '');
-          return { code: withSourceName(text, nameOf(id)), moduleSideEffects: false };
+        load: (id) => ({
+          code: readFileSync(id, 'utf8').replace(/\/\/# sourceMappingURL=\S+$/, ''),
+          map: existsSync(`${id}.map`) ? readFileSync(`${id}.map`, 'utf8') : { mappings: '' },
+          // The code runs whole, as in the tests.
+          moduleSideEffects: 'no-treeshake',
+        }),
+        transform(text, id) {
+          // The headers of copied and generated code may name its source.
+          if (/\/devalue\/|generated/.test(nameOf(id))) return null;
+          const { code, mappings } = compacted(text, `src/${nameOf(id).replace(/\.js$/, '.ts')}`);
+          // Rollup takes decoded mappings too, although its types do not say so.
+          return {
+            code,
+            map: /** @type {{ mappings: '' }} */ (/** @type {unknown} */ ({ mappings, names: [] })),
+          };
         },
       },
     ],
     onwarn({ code, message }) {
       // A file of types alone is empty, and the compiler's helpers read `this` to find themselves.
-      // Protobuf has modules that import each other, but they are joined into one file.
-      const harmless = ['EMPTY_BUNDLE', 'THIS_IS_UNDEFINED', 'CIRCULAR_DEPENDENCY'];
+      const harmless = ['EMPTY_BUNDLE', 'THIS_IS_UNDEFINED'];
       if (!harmless.includes(code ?? '')) throw new Error(message);
     },
   });
   /** @type {Map<string, string> | undefined} */
   let files;
   const { output } = await bundle.generate({
+    dir: path.dirname(from),
+    sourcemap: 'hidden',
+    // The package has the sources as files, which editors need too.
+    sourcemapExcludeSources: true,
     entryFileNames: '[name]',
     chunkFileNames: '[name]',
     hoistTransitiveImports: false,
@@ -73,21 +86,22 @@ export async function joinedModules(from, entries) {
     },
   });
   const chunks = output.filter((each) => each.type === 'chunk');
-  // Those packages have the Apache License, but no file with its text. This one has it unchanged.
-  const licence = readFileSync(
-    new URL('../node_modules/@opentelemetry/api/LICENSE', import.meta.url),
-    'utf8',
-  );
-  return new Map(chunks.map(({ fileName, code }) => [fileName, withOriginalNames(code)])).set(
-    `${packagesFolder}LICENSE`,
-    [...[...notices].sort(), licence].join('\n'),
-  );
+  /** @type {Map<string, string>} */
+  const texts = new Map();
+  for (const { fileName, code, map } of chunks) {
+    const hasMap = map !== null && map.sources.length > 0;
+    const link = hasMap ? `//# sourceMappingURL=${path.posix.basename(fileName)}.map\n` : '';
+    texts.set(fileName, withOriginalNames(code) + link);
+    if (hasMap) texts.set(`${fileName}.map`, map.toString());
+  }
+  return texts;
 }
 
 /**
  * @typedef {object} Module
  * @property {readonly string[]} imports without the dynamic ones
- * @property {boolean} keepsPath it is an entry, or finds other files from its own path
+ * @property {number} needs by its own imports: 0 a browser, 1 an edge runtime, 2 Node.js
+ * @property {boolean} keepsPath it is an entry, partly portable, or finds files from its own path
  * @property {boolean} isLoadedOnDemand
  */
 
@@ -102,8 +116,16 @@ function modulesOf({ getModuleIds, getModuleInfo }, nameOf) {
     own.map((id) => {
       const { importedIds = [], dynamicImporters = [], isEntry, code } = getModuleInfo(id) ?? {};
       const imports = importedIds.filter((each) => path.isAbsolute(each)).map(nameOf);
-      const keepsPath = isEntry === true || code?.includes('import.meta') === true;
-      return [nameOf(id), { imports, keepsPath, isLoadedOnDemand: dynamicImporters.length > 0 }];
+      const builtIns = importedIds.filter((each) => each.startsWith('node:'));
+      const needs = Math.max(0, ...builtIns.map((each) => (ofEdgeRuntimes.test(each) ? 1 : 2)));
+      const keepsPath =
+        isEntry === true ||
+        partlyPortable.includes(nameOf(id)) ||
+        code?.includes('import.meta') === true;
+      return [
+        nameOf(id),
+        { imports, needs, keepsPath, isLoadedOnDemand: dynamicImporters.length > 0 },
+      ];
     }),
   );
 }
@@ -137,7 +159,9 @@ function filesOf(modules) {
     const users = roots.map(
       (root) => root.reached.has(name) && (root.keepsPath || !ofNode.has(name)),
     );
-    const key = `${folderOf(name)} ${users.map(Number).join('')}`;
+    // A bundler keeps the imports of a whole file, so what runs without Node.js stays apart.
+    const needs = Math.max(...Array.from(reachOf([name]), (each) => modules.get(each)?.needs ?? 0));
+    const key = `${folderOf(name)} ${needs} ${users.map(Number).join('')}`;
     groups.set(key, [...(groups.get(key) ?? []), name]);
   }
   const files = new Map([...modules.keys()].map((name) => [name, name]));
@@ -169,40 +193,6 @@ function commonFolderOf(names) {
   while (folder !== '.' && !names.every((name) => name.startsWith(`${folder}/`)))
     folder = path.posix.dirname(folder);
   return folder;
-}
-
-/**
- * Replaces the comment at the head of a module by the name of its source, which the reader of a
- * joined file needs.
- *
- * @param {string} text
- * @param {string} name
- */
-function withSourceName(text, name) {
-  // The headers of copied and generated code may name its source.
-  if (name.includes('/devalue/') || name.includes('generated')) return text;
-  const source = name.startsWith(packagesFolder) ? name : `src/${name.replace(/\.js$/, '.ts')}`;
-  const head = /^(#!.*\n)?(?:\/\/.*\n)*((?:import .*;\n)*)/;
-  return compacted(text).replace(head, `$1$2// ${source}\n`);
-}
-
-/**
- * V8 keeps the text of every module in the heap, with two bytes for each character if one needs
- * them. So this removes the comments, indents by tabs, and escapes what is not ASCII. The
- * compiler's `removeComments` would also remove the hints for bundlers, and the types' comments.
- *
- * @param {string} text
- */
-export function compacted(text) {
-  const undocumented = text.replaceAll(/^ *\/\*\*[\s\S]*?\*\/\n/gm, '');
-  const code = undocumented.replaceAll(/^ *\/\/.*\n/gm, '');
-  // The lines within a template must stay as they are.
-  const hasLongTemplate = code.split('\n').some((line) => line.split('`').length % 2 === 0);
-  const lines = hasLongTemplate
-    ? undocumented
-    : code.replaceAll(/^(?: {4})+/gm, ({ length }) => '\t'.repeat(length / 4));
-  const hexOf = (/** @type {string} */ unit) => unit.charCodeAt(0).toString(16).padStart(4, '0');
-  return lines.replaceAll(/[\x80-\uffff]/g, (unit) => `\\u${hexOf(unit)}`);
 }
 
 /**

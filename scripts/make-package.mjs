@@ -43,7 +43,7 @@ await writePackage();
  */
 function removeOrphans() {
   for (const file of filesIn(modules)) {
-    const [, name] = /^(.*?)(?:\.d\.ts|\.js)$/.exec(file) ?? [];
+    const [, name] = /^(.*?)(?:\.d\.ts|\.js)(?:\.map)?$/.exec(file) ?? [];
     if (name === undefined || name.startsWith(devalueFolder)) continue;
     if (!existsSync(path.join(root, 'src', `${name}.ts`))) rmSync(path.join(modules, file));
   }
@@ -59,9 +59,15 @@ async function includeDashboard() {
     /** @type {{ dashboardSources: () => Promise<Map<string, string>> }} */ (
       await import(pathToFileURL(path.join(folder, 'dashboard-sources.js')).href)
     );
-  const list = JSON.stringify([...(await dashboardSources())], null, 1);
+  // The port serves no source maps.
+  const sources = Array.from(await dashboardSources(), ([name, source]) => [
+    name,
+    source.replace(/\/\/# sourceMappingURL=\S+\s*$/, ''),
+  ]);
+  const list = JSON.stringify(sources, null, 1);
   const text = `export const dashboardFiles = async () => new Map(${list});\n`;
   writeIfChanged(path.join(folder, 'dashboard-files.js'), text);
+  rmSync(path.join(folder, 'dashboard-files.js.map'), { force: true });
 }
 
 /**
@@ -89,8 +95,12 @@ async function writePackage() {
   const entries = Object.values(exports).flatMap((file) => /^\.\/dist\/(.*)/.exec(file)?.[1] ?? []);
   const { joinedModules } = await import('./join-modules.mjs');
   const files = await joinedModules(modules, [...entries, ...otherEntries]);
-  for (const file of filesIn(modules))
-    if (file.endsWith('.d.ts')) files.set(file, readFileSync(path.join(modules, file), 'utf8'));
+  for (const file of declarationsOf([...entries, ...otherEntries])) {
+    files.set(file, readFileSync(path.join(modules, file), 'utf8'));
+    // The map moves one folder up.
+    const map = readFileSync(path.join(modules, `${file}.map`), 'utf8');
+    files.set(`${file}.map`, map.replace('"sources":["../', '"sources":["'));
+  }
   for (const [file, text] of files) writeIfChanged(path.join(dist, file), text);
   for (const file of filesIn(dist))
     if (/^[^.].*\.(?:[jt]s|map|html|css|svg)$/.test(file) && !files.has(file))
@@ -98,14 +108,35 @@ async function writePackage() {
   writeFileSync(stamp, fingerprint());
 }
 
+/**
+ * The declarations to which these modules lead. No program can import the others.
+ *
+ * @param {readonly string[]} entries
+ */
+function declarationsOf(entries) {
+  const reached = new Set(entries.map((file) => file.replace(/\.js$/, '.d.ts')));
+  for (const file of reached) {
+    const text = readFileSync(path.join(modules, file), 'utf8');
+    for (const [, name] of text.matchAll(/["'](\.\.?\/[^"']+)\.[jt]s["']/g)) {
+      const imported = path.posix.join(file, '..', `${name}.d.ts`);
+      // An example in a comment may name a file of the application.
+      if (existsSync(path.join(modules, imported))) reached.add(imported);
+    }
+  }
+  return reached;
+}
+
 function fingerprint() {
   const hash = createHash('sha256');
-  const compiled = filesIn(dist).flatMap((file) => (/\.[jt]s$/.test(file) ? `dist/${file}` : []));
+  const compiled = filesIn(dist).flatMap((file) =>
+    /\.(?:[jt]s|map)$/.test(file) ? `dist/${file}` : [],
+  );
   const recipe = [
     'package.json',
     'package-lock.json',
     'scripts/make-package.mjs',
     'scripts/join-modules.mjs',
+    'scripts/compact-module.mjs',
   ];
   for (const file of [...recipe, ...compiled.sort()])
     hash.update(file).update(readFileSync(path.join(root, file)));

@@ -3,7 +3,7 @@
 // entry does not load the other entries.
 
 import type * as adapters from './adapters.ts';
-import { findingsMetric as presentFindingsMetric } from './node/api/metrics/current-values.ts';
+import { findingsMetric as presentFindingsMetric } from './node/api/metrics/rows.ts';
 import { parseCrashReport } from './node/replica/crash-reports/crash-report-file.ts';
 import { backupFailure as presentBackupFailure } from './node/shared/formats/backup.ts';
 import {

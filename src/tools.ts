@@ -1,7 +1,7 @@
 // `kommander/tools`: what `kommander serve` and the command line need beyond a node, for programs
 // like them. These functions describe stored data, replay crash reports and skip entries.
 
-export { findingsMetric } from './node/api/metrics/current-values.ts';
+export { findingsMetric } from './node/api/metrics/rows.ts';
 export {
   type CrashReport,
   type CrashReportFailure,

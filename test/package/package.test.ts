@@ -11,7 +11,7 @@ import { symlink, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { after, test } from 'node:test';
 import { promisify } from 'node:util';
-import { transform } from 'esbuild';
+import { build, transform } from 'esbuild';
 import {
   packageJson,
   packedFiles,
@@ -43,9 +43,7 @@ test('the package has all that its exports and pages lead to, and neither tests 
       linksOf(read(page))
         .map((link) => link.replace(/#.*/, ''))
         .filter((link) => link !== '' && !/^[a-z]+:/.test(link))
-        .map((link) => path.posix.join(path.posix.dirname(page), link))
-        // Pages about the inside lead readers of the sources to them.
-        .filter((file) => !(page.startsWith('docs/internals/') && file.startsWith('src/'))),
+        .map((link) => path.posix.join(path.posix.dirname(page), link)),
     );
   assert.ok(linked.length > 50, 'the links are found');
   const isPacked = (wanted: string): boolean =>
@@ -54,11 +52,14 @@ test('the package has all that its exports and pages lead to, and neither tests 
     [...modules, ...types, ...linked].filter((file) => !isPacked(file)),
     [],
   );
+  assert.deepEqual(
+    files.filter((file) => /^src\/.*\.test\./.test(file)),
+    [],
+  );
   // A joined file stands for its folder.
   const compiled = files
-    .filter((file) => file.startsWith('dist/') && !file.startsWith('dist/packages/'))
-    .map((file) => file.replace(/\/joined[-\d]*\.js$/, ''));
-  assert.match(read('dist/packages/LICENSE'), /Google.*Buf Technologies.*END OF TERMS/s);
+    .filter((file) => file.startsWith('dist/'))
+    .map((file) => file.replace(/\.map$/, '').replace(/\/joined[-\d]*\.js$/, ''));
   const sourceOf = (file: string): string =>
     file.includes('/protocol/devalue/')
       ? file
@@ -84,13 +85,11 @@ test('no module is in two files, and a function keeps its name in a joined one',
 });
 
 test('the build changes only the comments and the layout of a module', async () => {
-  const script = new URL('../../scripts/join-modules.mjs', import.meta.url).href;
-  const { compacted } = (await import(script)) as { compacted: (text: string) => string };
-  const folders = ['dist/.modules', 'node_modules/{@bufbuild/protobuf,@connectrpc/*}/dist/esm'];
-  const modules = globSync(
-    folders.map((folder) => `${folder}/**/*.js`),
-    { cwd: root },
-  );
+  const script = new URL('../../scripts/compact-module.mjs', import.meta.url).href;
+  const { compacted } = (await import(script)) as {
+    compacted: (text: string, source: string) => { code: string };
+  };
+  const modules = globSync('dist/.modules/**/*.js', { cwd: root });
   assert.ok(modules.includes('dist/.modules/raft/replication.js'));
   const codeOf = async (text: string): Promise<string> => {
     const { code } = await transform(text, { minifyWhitespace: true, legalComments: 'none' });
@@ -100,24 +99,101 @@ test('the build changes only the comments and the layout of a module', async () 
   };
   const changed: string[] = [];
   for (const file of modules.filter((each) => !/devalue|generated|\/dashboard\//.test(each)))
-    if ((await codeOf(compacted(read(file)))) !== (await codeOf(read(file)))) changed.push(file);
+    if ((await codeOf(compacted(read(file), file).code)) !== (await codeOf(read(file))))
+      changed.push(file);
   assert.deepEqual(changed, []);
 });
 
-test('a node with a service loads few files, and not all of fetch', async () => {
+test('stacks and declarations lead to the packed TypeScript', async () => {
+  for (const file of files.filter((each) => each.endsWith('.map')))
+    for (const source of (JSON.parse(read(file)) as { sources: string[] }).sources)
+      assert.ok(files.includes(path.posix.join(file, '..', source)), `${file}: ${source}`);
+  assert.deepEqual(
+    files.filter((file) => /^dist.*\.d\.ts$/.test(file) && !files.includes(`${file}.map`)),
+    [],
+  );
+  const program = `import { openNode } from 'kommander';
+    const apply = () => console.log(new Error().stack);
+    const node = await openNode({ data: 'mapped', stateMachine: () => ({ apply }) });
+    await node.replicate(1, 'greeting', 'hello');
+    await node.close();`;
+  await writeFile(path.join(bare.directory, 'mapped.mjs'), program);
+  const { stdout } = await execute(process.execPath, ['--enable-source-maps', 'mapped.mjs'], {
+    cwd: bare.directory,
+  });
+  const calls = Array.from(
+    stdout.matchAll(/kommander\/(src\/\S+):(\d+):(\d+)/g),
+    ([, file = '', line, column]) =>
+      read(file)
+        .split('\n')
+        [Number(line) - 1]?.slice(Number(column) - 1) ?? '',
+  );
+  assert.ok(calls.length >= 5 && !stdout.includes('/dist/'), stdout);
+  assert.match(calls[0] ?? '', /^apply\(/);
+  for (const call of calls) assert.match(call, /^[\w#]+\(/);
+});
+
+test('a bundler can take the exports that need no Node.js to a browser or an edge runtime', async () => {
+  const forBrowsers = {
+    '': `KommanderError, Lane, addressOf, formatTimestamp, guardCommands, hashOfKey, isKommanderError,
+      limitRepeats, parseTimestamp, payloadOf, portable, replayEvidence, serviceStepOf, systemClock,
+      timestampWallMs, unchecked`,
+    '/client': 'createClient, createServiceClient, createToken',
+    '/discovery/dynamic': 'dynamicDiscovery',
+    '/discovery/static': 'staticDiscovery',
+    '/frozen': 'bundledVersions',
+    '/sqlite': 'drizzleClient',
+    '/testing': 'bytesOfSnapshot, snapshotDataOf, virtualClock',
+  };
+  const forEdge = {
+    '': 'command, query',
+    '/sqlite': 'sqlCalls, sqlDriver',
+    '/testing': `ViolationError, backupStoreContract, checkLinearizability, clockContract,
+      discoveryContract, historyHtml, historyText, keyValueModel`,
+    '/tools': 'describeBase, describeEntry, findingsMetric',
+  };
+  const builtInsOf = async (exports: Record<string, string>): Promise<string[]> => {
+    const lines = Object.entries(exports).map(
+      ([entry, names]) => `export { ${names} } from 'kommander${entry}';`,
+    );
+    const { dependencies, optionalDependencies } = await packageJson();
+    const { metafile } = await build({
+      stdin: { contents: lines.join('\n'), resolveDir: bare.directory },
+      external: [
+        'node:*',
+        '@opentelemetry/*',
+        ...Object.keys({ ...dependencies, ...optionalDependencies }),
+      ],
+      ...{ bundle: true, write: false, logLevel: 'error' },
+      format: 'esm',
+      metafile: true,
+    });
+    const imports = Object.values(metafile.outputs).flatMap((output) => output.imports);
+    const loaded = imports
+      .filter(({ kind }) => kind === 'import-statement')
+      .map((each) => each.path);
+    return [...new Set(loaded)].filter((name) => name.startsWith('node:')).sort();
+  };
+  assert.deepEqual(await builtInsOf(forBrowsers), []);
+  assert.deepEqual(await builtInsOf(forEdge), ['node:assert/strict', 'node:buffer', 'node:util']);
+});
+
+test('a node with a service loads few files, the installed protobuf, and not all of fetch', async () => {
   const program = `import { registerHooks } from 'node:module';
-    let count = 0;
-    const load = (url, context, next) => ((count += url.startsWith('file:')), next(url, context));
+    const urls = [];
+    const load = (url, context, next) => (urls.push(url), next(url, context));
     registerHooks({ load });
     const { defineMachine, openNode } = await import('kommander');
     const counter = defineMachine({ initial: () => ({}), commands: { add() {} } });
     const node = await openNode({ data: 'light', machines: { counter } });
     await node.service(counter).add();
     await node.close();
-    console.log(count < 200, process.moduleLoadList.some((name) => name.includes('undici')));`;
+    const files = urls.filter((url) => url.startsWith('file:'));
+    const count = files.filter((url) => !url.includes('/node_modules/@bufbuild/protobuf/')).length;
+    console.log(count < 200 || count, count < files.length, process.moduleLoadList.some((name) => name.includes('undici')));`;
   await writeFile(path.join(bare.directory, 'light.mjs'), program);
   const { stdout } = await execute(process.execPath, ['light.mjs'], { cwd: bare.directory });
-  assert.equal(stdout, 'true false\n');
+  assert.equal(stdout, 'true true false\n');
 });
 
 test(

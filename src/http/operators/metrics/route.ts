@@ -1,6 +1,6 @@
 // `GET /metrics`. It answers from what this node knows, also before there is a node.
 
-import { findingsMetric } from '../../../node/api/metrics/current-values.ts';
+import { findingsMetric } from '../../../node/api/metrics/rows.ts';
 import type { HttpRoute } from '../../group.ts';
 import { startingFindings } from '../startup-diagnosis.ts';
 import { metricsAnswer } from './exposition.ts';

@@ -4,7 +4,7 @@
 
 import type { ErrorCode } from '../../../base/errors.ts';
 import { troubledReplicas } from '../../replica/index.ts';
-import type { CallCounts, DurationName, Finding, Metric, NodeReport } from '../../shared/index.ts';
+import type { CallCounts, DurationName, Finding, NodeReport } from '../../shared/index.ts';
 import { usesOf } from '../../shared/index.ts';
 import { backupStatus } from '../backup/continuous.ts';
 import { delayMsOf } from '../diagnosis/service-rules.ts';
@@ -12,6 +12,7 @@ import type { Api } from '../state/context.ts';
 import { consumerSeries } from './consumer-series.ts';
 import { healthRows } from './health-rows.ts';
 import type { ReplicaTotals } from './replica-totals.ts';
+import { type Described, findingsRow, type MeasuredRow, type Series } from './rows.ts';
 import { callSeries, serviceSeries } from './service-series.ts';
 
 /** What is gathered once for all rows. */
@@ -22,41 +23,12 @@ export interface Facts {
   readonly totals: ReplicaTotals;
 }
 
-/** Without a value, the series is left out. */
-type Series = readonly [value: number | undefined, ...labelValues: string[]];
-
-interface Described extends Omit<Metric, 'points'> {
-  /** The labels besides `node.id`, which every metric has. */
-  readonly labels?: readonly string[];
-}
-
-export interface ValueRow<Known = Facts> extends Described {
-  readonly kind: 'counter' | 'gauge';
-  readonly measure: (facts: Known) => number | undefined | readonly Series[];
-}
+export type ValueRow = MeasuredRow<Facts>;
 
 export interface HistogramRow extends Described {
   readonly kind: 'histogram';
   readonly duration: DurationName | 'call';
 }
-
-/** A server has this metric before it has a node. */
-export const findingsRow: ValueRow<Pick<Facts, 'findings'>> = {
-  name: 'kommander.findings',
-  kind: 'gauge',
-  unit: '{finding}',
-  description:
-    'What this node finds wrong, while it lasts. The subject is the node at fault, if one is known.',
-  labels: ['cause', 'severity', 'subject'],
-  measure({ findings }) {
-    const series = new Map<string, Series>();
-    for (const { cause, severity, nodeId = '' } of findings) {
-      const key = [cause, severity, nodeId].join();
-      series.set(key, [(series.get(key)?.[0] ?? 0) + 1, cause, severity, nodeId]);
-    }
-    return [...series.values()];
-  },
-};
 
 export const metricTable: readonly (ValueRow | HistogramRow)[] = [
   findingsRow,
