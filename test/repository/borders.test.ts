@@ -215,7 +215,8 @@ test('ARCHITECTURE.md puts every folder into the Raft library, on it, or among t
 });
 
 test('the Raft library imports no more of services and backups than it did', () => {
-  const ofServices = /^src\/(?:node\/(?:api|replica)\/(?:state\/)?)?(?:services|backup)[/.]/;
+  const ofServices =
+    /^src\/(?:node\/(?:api|replica)\/(?:state\/)?)?(?:services|service-versions|build-gate|backup)[/.]/;
   const library = listedAfter('### The Raft library');
   const found = code
     .filter((file) => library.includes(folderOf(file)) && !ofServices.test(file.path))
@@ -376,7 +377,8 @@ function mayImport(file: SourceFile, target: string): boolean {
  */
 function partIn(folder: string, file: string): string | undefined {
   if (!file.startsWith(`${folder}/`)) return undefined;
-  return /^(?:services\/)?[^/]+/.exec(file.slice(folder.length + 1))?.[0];
+  const part = folder.endsWith('/api') ? /^(?:services\/)?[^/]+/ : /^[^/]+/;
+  return part.exec(file.slice(folder.length + 1))?.[0];
 }
 
 /** The imports by which a part of `folder` reaches one that stands before it in `order`. */

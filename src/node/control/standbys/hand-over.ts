@@ -22,8 +22,8 @@ const stuckMsMax = 10_000;
 /**
  * Resolves when this node has no vote, or no standby can take it. It goes on while votes move,
  * because other voters may be stopping too, and leave no quorum to finish the work. It gives up
- * when none has moved for `replacedElections` or `stuckMsMax`, and after `lostAfterTimeouts` in all.
- * Never rejects.
+ * when none has moved for `replacedElections` or `stuckMsMax`, and after `lostAfterTimeouts` in
+ * all. Never rejects.
  */
 export async function handVotesOver(control: Control): Promise<void> {
   const { standbys, replicas, settings } = control;

@@ -38,9 +38,9 @@ import { countBeforePause, runDuePause } from '../pauses.ts';
 import { settleApplied, settleSkipped } from '../proposals/proposals.ts';
 import { tryApplyStep } from '../ranges/steps.ts';
 import { settleReads } from '../reads/reads.ts';
+import { noteSwitch, reviewVersion } from '../service-versions/own-version.ts';
 import { noteServiceChanged } from '../services/steps/due-timers.ts';
 import { announcingSwitch } from '../services/steps/migration-cost.ts';
-import { noteSwitch, reviewVersion } from '../services/versions/own-version.ts';
 import { forgetPassedStop } from '../skips/stops.ts';
 import { takeCheckpoint } from '../snapshots/bases.ts';
 import {

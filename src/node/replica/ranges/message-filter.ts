@@ -21,7 +21,7 @@ import { callPeer, endPauses } from '../../peers/index.ts';
 import { limitsOf } from '../../shared/index.ts';
 import { ledPartition } from '../leadership/leader-calls.ts';
 import { rangeStepIn } from '../range-versions.ts';
-import { lacksFirstVersion } from '../services/versions/own-version.ts';
+import { lacksFirstVersion } from '../service-versions/own-version.ts';
 import { skipOfChange } from '../skip-gate.ts';
 import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
 import type { Replicas } from '../state/context.ts';

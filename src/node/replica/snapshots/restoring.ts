@@ -24,7 +24,7 @@ import {
 } from '../../shared/index.ts';
 import { adviceFor, machineFailed, missingVersionOf } from '../machine-failed.ts';
 import { restorePacing } from '../memory/restore-limit.ts';
-import { reviewVersion } from '../services/versions/own-version.ts';
+import { reviewVersion } from '../service-versions/own-version.ts';
 import { restoreSessionTable } from '../sessions/replica.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasOtherVoter, isUnusable, type Partition } from '../state/partition.ts';

@@ -21,13 +21,13 @@ import {
   type Topic,
 } from '../../../peers/index.ts';
 import { limitsIn } from '../../../shared/index.ts';
+import { hasNumbers } from '../../build-gate.ts';
 import { partitionOf } from '../../replicas.ts';
+import { buildNewsOf, codeIdAt, noteVersion } from '../../service-versions/own-version.ts';
+import { planSwitch } from '../../service-versions/switch-plan.ts';
 import type { Replicas } from '../../state/context.ts';
 import type { Partition } from '../../state/partition.ts';
 import { enqueueCommit } from '../../storage/queue.ts';
-import { hasNumbers } from '../build-gate.ts';
-import { buildNewsOf, codeIdAt, noteVersion } from '../versions/own-version.ts';
-import { planSwitch } from '../versions/switch-plan.ts';
 import { surveyMachine } from './survey.ts';
 
 /**

@@ -13,15 +13,15 @@ import { developmentId } from '../../../../base/node-limits.ts';
 import type { PartitionMap } from '../../../../cluster/partition-map.ts';
 import { startOverAdvice } from '../../../../services/service/versions.ts';
 import { isFeatureAvailable } from '../../../peers/index.ts';
-import type { Replicas } from '../../state/context.ts';
-import { hasReplica, type Partition } from '../../state/partition.ts';
-import { buildProblemOf } from '../versions/build-problem.ts';
+import { buildProblemOf } from '../../service-versions/build-problem.ts';
 import {
   buildNewsOf,
   machineNameOf,
   reviewVersion,
   storedVersionOf,
-} from '../versions/own-version.ts';
+} from '../../service-versions/own-version.ts';
+import type { Replicas } from '../../state/context.ts';
+import { hasReplica, type Partition } from '../../state/partition.ts';
 import { commitNumber } from './build-numbers.ts';
 import { noteStepFailed } from './steps.ts';
 

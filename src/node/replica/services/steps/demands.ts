@@ -14,9 +14,9 @@ import { few } from '../../../../base/wording.ts';
 import type { PartitionId } from '../../../../ports/wal.ts';
 import { features, peerHas, type Topic, tryInquire } from '../../../peers/index.ts';
 import type { VersionObstacle } from '../../../shared/index.ts';
+import { ungatedVersionMax } from '../../service-versions/switch-plan.ts';
 import type { Replicas } from '../../state/context.ts';
 import type { Partition } from '../../state/partition.ts';
-import { ungatedVersionMax } from '../versions/switch-plan.ts';
 
 interface Demand {
   readonly partitionId: PartitionId;

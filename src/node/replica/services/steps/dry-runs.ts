@@ -18,11 +18,15 @@ import { poll, type Topic } from '../../../peers/index.ts';
 import { limitsIn, nowMs } from '../../../shared/index.ts';
 import { addPause, cancelPause } from '../../pauses.ts';
 import { leaderNode } from '../../replicas.ts';
+import {
+  blocksWritesForDryRun,
+  codeIdAt,
+  reviewVersion,
+} from '../../service-versions/own-version.ts';
 import type { Pause } from '../../state/apply.ts';
 import type { Replicas } from '../../state/context.ts';
 import { isUnusable, type Partition } from '../../state/partition.ts';
 import type { DryRun, VersionState } from '../../state/services/steps.ts';
-import { blocksWritesForDryRun, codeIdAt, reviewVersion } from '../versions/own-version.ts';
 import { migrationKindOf, runExclusiveDryRun } from './migration-cost.ts';
 
 export interface DryRunRequest {

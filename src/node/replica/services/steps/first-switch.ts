@@ -12,7 +12,7 @@
 import type { NodeId } from '../../../../ports/transport.ts';
 import type { PartitionId } from '../../../../ports/wal.ts';
 import type { VersionObstacle } from '../../../shared/index.ts';
-import { failedDryRun, planSwitch, type Survey } from '../versions/switch-plan.ts';
+import { failedDryRun, planSwitch, type Survey } from '../../service-versions/switch-plan.ts';
 
 /** What the members report about the versions of all partitions of one machine. */
 export interface MachineSurvey extends Survey {

@@ -12,8 +12,8 @@ import type { NodeId } from '../../../../ports/transport.ts';
 import type { PartitionId } from '../../../../ports/wal.ts';
 import { callPeer, poll } from '../../../peers/index.ts';
 import type { WaitLimits } from '../../../shared/index.ts';
+import { lackText, planSwitch, type Survey } from '../../service-versions/switch-plan.ts';
 import type { Replicas } from '../../state/context.ts';
-import { lackText, planSwitch, type Survey } from '../versions/switch-plan.ts';
 import { dryRunTopic } from './dry-runs.ts';
 import { surveyVersions } from './survey.ts';
 

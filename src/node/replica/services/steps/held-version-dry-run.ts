@@ -3,9 +3,9 @@
 // the earlier code can still be deployed again. It needs no leader for that: the node may be the
 // only one that has the new code.
 
+import { heldVersionOf } from '../../service-versions/own-version.ts';
 import type { Replicas } from '../../state/context.ts';
 import { hasReplica, type Partition } from '../../state/partition.ts';
-import { heldVersionOf } from '../versions/own-version.ts';
 import { isLongAgo, knowsCommitted, lastDryRunOf, tryMigration } from './dry-runs.ts';
 
 /** Called at every tick. */

@@ -13,10 +13,10 @@ import { instanceOf } from '../../../../services/machine.ts';
 import { hasContact, peerLacks, poll } from '../../../peers/index.ts';
 import { limitsIn, nowMs } from '../../../shared/index.ts';
 import { handLeadershipOver, waitUntil } from '../../leadership/handing-over.ts';
+import { machineNameOf } from '../../service-versions/own-version.ts';
 import type { Replicas } from '../../state/context.ts';
 import type { Partition } from '../../state/partition.ts';
 import type { Migration } from '../../state/services/steps.ts';
-import { machineNameOf } from '../versions/own-version.ts';
 import {
   beginMigration,
   endMigration,

@@ -13,9 +13,9 @@ import {
   type OfferedMigration,
 } from '../../../../ports/builds.ts';
 import type { Topic } from '../../../peers/index.ts';
+import { buildNewsOf, noteVersion, reviewVersion } from '../../service-versions/own-version.ts';
 import type { Replicas } from '../../state/context.ts';
 import type { Partition } from '../../state/partition.ts';
-import { buildNewsOf, noteVersion, reviewVersion } from '../versions/own-version.ts';
 import { forgetOutdatedDryRun } from './dry-runs.ts';
 import { noteAwaited } from './survey.ts';
 

@@ -15,10 +15,10 @@ import {
   waited,
 } from '../../../shared/index.ts';
 import { moveLastProposalToFront, submitProposal } from '../../proposals/proposals.ts';
+import { blocksWritesForDryRun } from '../../service-versions/own-version.ts';
 import type { Replicas } from '../../state/context.ts';
 import type { Partition } from '../../state/partition.ts';
 import { LocalOrigin, Proposal } from '../../state/proposals.ts';
-import { blocksWritesForDryRun } from '../versions/own-version.ts';
 
 /** Resolves when this node has applied the step. @throws as `replicate` */
 export function submitStep(

@@ -28,11 +28,21 @@ import {
 } from '../../../peers/index.ts';
 import type { WaitLimits } from '../../../shared/index.ts';
 import { nowMs } from '../../../shared/index.ts';
+import type { Offer } from '../../service-versions/build-rules.ts';
+import {
+  heldVersionOf,
+  machineNameOf,
+  neededVersionOf,
+} from '../../service-versions/own-version.ts';
+import type {
+  CodeFacts,
+  Facts,
+  Member,
+  ReplicaFacts,
+  Survey,
+} from '../../service-versions/switch-plan.ts';
 import type { Replicas } from '../../state/context.ts';
 import { hasReplica, type Partition } from '../../state/partition.ts';
-import type { Offer } from '../versions/build-rules.ts';
-import { heldVersionOf, machineNameOf, neededVersionOf } from '../versions/own-version.ts';
-import type { CodeFacts, Facts, Member, ReplicaFacts, Survey } from '../versions/switch-plan.ts';
 import { lastDryRunOf, validDryRun } from './dry-runs.ts';
 import type { MachinePartitions, MachineSurvey } from './first-switch.ts';
 import { busyText } from './running-migrations.ts';

@@ -22,11 +22,15 @@ import { callPeer, checkUpgraded, isFeatureAvailable, poll } from '../../../peer
 import { limitsIn, nowMs } from '../../../shared/index.ts';
 import { checkNotDiverged } from '../../divergence/forced-comparison.ts';
 import { leaderNode } from '../../replicas.ts';
+import {
+  blocksWritesForDryRun,
+  heldVersionOf,
+  machineNameOf,
+} from '../../service-versions/own-version.ts';
+import { planSwitch } from '../../service-versions/switch-plan.ts';
 import type { Replicas } from '../../state/context.ts';
 import type { Partition } from '../../state/partition.ts';
 import { isSwitching } from '../../state/services/steps.ts';
-import { blocksWritesForDryRun, heldVersionOf, machineNameOf } from '../versions/own-version.ts';
-import { planSwitch } from '../versions/switch-plan.ts';
 import { prepareNumber } from './build-numbers.ts';
 import { wantedVersionOf } from './demands.ts';
 import { type DryRunRequest, dryRunTopic, tryMigration } from './dry-runs.ts';

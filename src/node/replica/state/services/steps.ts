@@ -119,10 +119,10 @@ export function newServiceSteps<Partition>(): ServiceSteps<Partition> {
 export interface VersionState {
   /**
    * The machine's answer to `agenda()` after the last entry or snapshot that could change the
-   * version. @owner replica/services/versions
+   * version. @owner replica/service-versions
    */
   facts: Omit<Agenda, 'dueMs' | 'correctedBeforeMs'>;
-  /** The last switch that was applied since the start, or 0. @owner replica/services/versions */
+  /** The last switch that was applied since the start, or 0. @owner replica/service-versions */
   switchIndex: LogIndex;
   /** The most recent dry run that has ended. */
   dryRun: DryRun | undefined;

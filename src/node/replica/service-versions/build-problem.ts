@@ -1,7 +1,7 @@
 // Why a node cannot serve a service that runs from builds (bundles of its code). Its readiness, its
 // log and `explain()` all say the same.
 
-import type { OfferedBuild } from '../../../../ports/builds.ts';
+import type { OfferedBuild } from '../../../ports/builds.ts';
 
 /** A sentence without its subject, which is the node. Undefined if nothing is wrong. */
 export function buildProblemOf(offer: OfferedBuild | undefined): string | undefined {

@@ -9,10 +9,10 @@
 // `holdGeneration`. A *built-in* machine is one whose code comes with Kommander. A *build* is a
 // bundle of a service's code, which a member *offers* to the cluster as its newest version.
 
-import type { NodeId } from '../../../../ports/transport.ts';
-import type { PartitionId } from '../../../../ports/wal.ts';
-import type { LogIndex, ReplicaId } from '../../../../raft/types.ts';
-import type { FeatureObstacle, VersionObstacle } from '../../../shared/index.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
+import type { FeatureObstacle, VersionObstacle } from '../../shared/index.ts';
 import { buildObstacleOf, firstBuildOf, leadingOf, type Offer } from './build-rules.ts';
 
 /** What a node reports about one partition. */

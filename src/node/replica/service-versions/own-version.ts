@@ -5,11 +5,11 @@
 // entry at which the state migrates to a later version. A *build* is a bundle of a service's code,
 // to which the cluster gives a version number.
 
-import { isThenable } from '../../../../base/thenables.ts';
-import { historyOf } from '../../../../cluster/builds.ts';
-import type { BuildNews } from '../../../../ports/builds.ts';
-import type { Agenda } from '../../../../ports/service-steps.ts';
-import type { LogIndex } from '../../../../raft/types.ts';
+import { isThenable } from '../../../base/thenables.ts';
+import { historyOf } from '../../../cluster/builds.ts';
+import type { BuildNews } from '../../../ports/builds.ts';
+import type { Agenda } from '../../../ports/service-steps.ts';
+import type { LogIndex } from '../../../raft/types.ts';
 import {
   checkUpgraded,
   featureObstacles,
@@ -19,15 +19,15 @@ import {
   noteServicesUsed,
   noteWorkflowsVersion,
   workflowsVersionIf,
-} from '../../../peers/index.ts';
-import { factoryOf, isBorrowed, nameOfMachine } from '../../../shared/index.ts';
-import { missingVersionOf } from '../../machine-failed.ts';
-import { spaceHere } from '../../replicas.ts';
-import type { Replicas } from '../../state/context.ts';
-import { hasReplica, isUnusable, type Partition } from '../../state/partition.ts';
-import type { Proposal } from '../../state/proposals.ts';
-import type { VersionState } from '../../state/services/steps.ts';
-import { markDirty } from '../../turns.ts';
+} from '../../peers/index.ts';
+import { factoryOf, isBorrowed, nameOfMachine } from '../../shared/index.ts';
+import { missingVersionOf } from '../machine-failed.ts';
+import { spaceHere } from '../replicas.ts';
+import type { Replicas } from '../state/context.ts';
+import { hasReplica, isUnusable, type Partition } from '../state/partition.ts';
+import type { Proposal } from '../state/proposals.ts';
+import type { VersionState } from '../state/services/steps.ts';
+import { markDirty } from '../turns.ts';
 import { ungatedVersionMax } from './switch-plan.ts';
 
 /**

@@ -6,9 +6,9 @@
 // A `party` is a member, and its `facts` are what it has reported about its code, if it has
 // answered. `leading` is the member that offers the newest build, not the Raft leader.
 
-import type { OfferedBuild } from '../../../../ports/builds.ts';
-import type { NodeId } from '../../../../ports/transport.ts';
-import type { FeatureObstacle, VersionObstacle } from '../../../shared/index.ts';
+import type { OfferedBuild } from '../../../ports/builds.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { FeatureObstacle, VersionObstacle } from '../../shared/index.ts';
 
 /**
  * A member's build, and the id that distinguishes its newest version from any other with that

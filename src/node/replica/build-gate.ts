@@ -3,11 +3,11 @@
 // stored all build numbers that the leader knows. So a node's stored map always names the build for
 // every version on its disk. To Raft, the withheld messages look like lost ones.
 
-import { historyOf } from '../../../cluster/builds.ts';
-import { spaceOf } from '../../../cluster/partition-map.ts';
-import type { NodeId } from '../../../ports/transport.ts';
-import type { Replicas } from '../state/context.ts';
-import type { Partition } from '../state/partition.ts';
+import { historyOf } from '../../cluster/builds.ts';
+import { spaceOf } from '../../cluster/partition-map.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { Replicas } from './state/context.ts';
+import type { Partition } from './state/partition.ts';
 
 /** Whether the member has reported that it has stored all build numbers that this node knows. */
 export function hasNumbers({ cluster, peers, serviceSteps }: Replicas, nodeId: NodeId): boolean {
