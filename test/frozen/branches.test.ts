@@ -69,7 +69,7 @@ function outcomesOf(seed: number): string[] {
 }
 
 test('a build takes over unless the cluster would lack, lose or misplace something', () => {
-  const outcomes = seedsOf(24, 1_000).flatMap(outcomesOf).join('\n');
+  const outcomes = seedsOf(40, 1_000).flatMap(outcomesOf).join('\n');
   for (const expected of [
     /^backported/m,
     /would delete the column t\d+\.c\d+ with its values/,
