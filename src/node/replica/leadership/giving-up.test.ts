@@ -12,6 +12,7 @@ test('a leader whose disk fails asks a voter that is a node, not the former numb
   const voter = (matchIndex: number): object => ({ matchIndex, isRecentlyActive: true });
   const raft = {
     id: 1,
+    config: {},
     role: Role.leader,
     currentTerm: 5,
     confState: { voters: [1, 2, 3] },
