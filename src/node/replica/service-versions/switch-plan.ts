@@ -117,9 +117,16 @@ export function planSwitch(
   const newestVersion = Math.max(version, ...parties.map(({ facts }) => facts?.newestVersion ?? 0));
   // The member with the newest build; undefined if the service has no builds.
   const newestOfferer = leadingOf(parties);
-  const limits = parties.map((party) => {
-    const buildObstacle = newestOfferer && buildObstacleOf(party, newestOfferer);
-    const versionLimit = lowerOf(gatedLimitOf(party, version), codeLimitOf(party, parties));
+  const buildObstacles = parties.map(
+    (each) => newestOfferer && buildObstacleOf(each, newestOfferer),
+  );
+  // A member that has yet to learn the numbers has its build under a provisional one. It is waited
+  // for, and its code is compared afterwards.
+  const compared = parties.filter((_, at) => buildObstacles[at]?.[0] !== 'unanswered');
+  const limits = parties.map((party, at) => {
+    const buildObstacle = buildObstacles[at];
+    const codeLimit = compared.includes(party) ? codeLimitOf(party, compared) : undefined;
+    const versionLimit = lowerOf(gatedLimitOf(party, version), codeLimit);
     if (buildObstacle === undefined) return versionLimit;
     // A member that is silent, or lacks the running build, has the more urgent trouble.
     return versionLimit?.[0] === 0 ? versionLimit : ([0, ...buildObstacle] as const);
