@@ -81,7 +81,7 @@ export function serviceNamed({ services }: ServedServices, name: string): Served
   const service = services.get(name);
   if (service !== undefined) return service;
   throw notFound(
-    `this node has no service ${shownJson(name, 64)} with anything public; it has ${listed(services)}. Use its name in the option machines`,
+    `this node has no service ${shownJson(name, 64)} with anything public; it has ${listed(services)}. Use its name in the option machines; after a rollback, deploy an image that has it`,
     name,
   );
 }

@@ -2,11 +2,13 @@
 // from which the limits of its requests and pauses follow.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { machineField } from '../../cluster/partition-map.ts';
 import type { NodeId } from '../../ports/node-id.ts';
 import { pauseFor, takesCalls } from '../peers/index.ts';
 import type { Partition } from '../replica/index.ts';
 import {
   isLeading,
+  isOfAbsentMachine,
   LocalOrigin,
   partitionOf,
   submitProposal,
@@ -113,7 +115,11 @@ export function timedOut(
   { id }: Partition,
   reason: string,
 ): KommanderError {
-  const why = formingReason(control) ?? unreachableVoters(control.replicas, id) ?? reason;
+  const absence = isOfAbsentMachine(control.replicas, id)
+    ? `this image lacks the service "${machineField(control.cluster.map, id).machine}", so first deploy one that has it`
+    : undefined;
+  const why =
+    formingReason(control) ?? absence ?? unreachableVoters(control.replicas, id) ?? reason;
   return isChanging
     ? new KommanderError(
         `the members of partition ${id} are not the wanted ones yet: ${reason}; what was done stays, call again to continue`,

@@ -89,6 +89,51 @@ test('a rollback without a service is ready, and a new release without it is not
   await deploy({ machines: { visits, tables } }, 'b');
 });
 
+test('a node that cannot get the data of an absent service is not ready, and says why', async (t) => {
+  const { cluster, deploy, start } = await withAdded(t);
+  await deploy({ machines: { visits } });
+  await cluster.crash('c');
+  await cluster.seat('c').disk.wipe();
+  const emptied = { machines: { visits }, stateDirectory: temporaryDirectory(t) };
+  for (const _ of ['started', 'restarted']) await start('c', emptied);
+  await cluster.run(3_000);
+  await cluster.drive(cluster.node('a').readmit('c'));
+  const lacksData = /lacks the data of "tables"/;
+  await assert.rejects(cluster.drive(cluster.node('c').waitForReady({ timeoutMs })), lacksData);
+  for (const _ of ['restarted', 'again']) await assert.rejects(deploy(emptied, 'c'), lacksData);
+  const { findings } = await cluster.drive(cluster.node('c').explain());
+  assert.match(
+    findings.flatMap(({ evidence }) => evidence).join(),
+    /this node has none of its data/,
+  );
+  await assert.rejects(
+    cluster.drive(cluster.node('a').setMembers({ c: 'removed' }, { timeoutMs })),
+    /lacks the service "tables"/,
+  );
+  await deploy({ machines: all }, 'ab');
+  await deploy({ ...emptied, machines: all }, 'c');
+  assert.deepEqual(await addToAll(cluster), [2, 2, 2]);
+});
+
+test('a node that has never had a replica of the service is ready after the rollback', async (t) => {
+  const { deploy } = await withAdded(t, { replicationFactor: 1 });
+  await deploy({ machines: { visits } }, 'abcabc');
+});
+
+test('the backup goes on without a service when its shipper dies', async (t) => {
+  const to = memoryStore();
+  const { cluster, start } = await withAdded(t, { backup: { to } });
+  for (const id of 'abc') await cluster.crash(id);
+  for (const id of 'abc') await start(id, { machines: { visits } });
+  await cluster.run(10_000);
+  const shipper = await cluster.leader(0);
+  await cluster.crash(shipper);
+  const survivor = cluster.node(shipper === 'a' ? 'b' : 'a');
+  await cluster.drive(survivor.service(visits).add(undefined, { timeoutMs }));
+  await cluster.run(8_000);
+  assert.deepEqual(await countsIn(t, to), [2, 1, 1]);
+});
+
 for (const isCompacted of [false, true])
   test(`the backup goes on without a service, and keeps its ${isCompacted ? 'state' : 'log'}`, async (t) => {
     const [to, next] = [memoryStore(), memoryStore()];

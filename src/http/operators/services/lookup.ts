@@ -21,9 +21,13 @@ export function serviceFor({ node, namedMachines }: Served, name = ''): ServiceA
   if (machine !== undefined) return accessOf(node.service(machine as never));
   const names =
     services.map(([machineName]) => machineName).join(', ') || 'none in its option machines';
+  const isAbsent =
+    !Object.hasOwn(namedMachines, name) &&
+    node.partitionMap().partitions.some((each) => each.machine === name);
+  const advice = isAbsent ? '. The cluster keeps its data: deploy an image that has it' : '';
   throw invalidArgument(
     'service',
-    `this node has no service ${shownJson(name, 64)}; it has ${names}`,
+    `this node has no service ${shownJson(name, 64)}; it has ${names}${advice}`,
   );
 }
 

@@ -19,6 +19,7 @@ import { callPeer, connectedIds, type Topic } from '../../peers/index.ts';
 import {
   entriesAfterSkips,
   feedLimits,
+  isOfAbsentMachine,
   lacksMachine,
   type PageAnswer,
   type Partition,
@@ -60,6 +61,14 @@ export async function findStoppedEnds(
     ends.set(id, end.index);
   }
   return ends;
+}
+
+/** Finds the ends while all voters answer, so that this node can follow a shipper that dies. */
+export async function noteStoppedEnds(api: Api): Promise<void> {
+  const ids = [...api.cluster.map.entries.keys()].filter((id) =>
+    isOfAbsentMachine(api.replicas, id),
+  );
+  await findStoppedEnds({ api, signal: undefined }, ids);
 }
 
 /**

@@ -10,7 +10,7 @@ import {
   partitionsOfSpace,
 } from '../../../cluster/partition-map.ts';
 import { machinesAwaitingPartitions } from '../../control/index.ts';
-import { absentMachines, machineNameOf } from '../../replica/index.ts';
+import { absentMachines, machineNameOf, missedMachineOf } from '../../replica/index.ts';
 import type { Finding } from '../../shared/index.ts';
 import { messageText, spaceOfName } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
@@ -31,16 +31,19 @@ export function machineFacts({
     const names = partition.versionState?.facts._build?.missingIndexes ?? [];
     if (names.length > 0) missingIndexes.set(machineNameOf(replicas, partition), names);
   }
+  const missed = [...replicas.partitions.values()].flatMap(
+    (each) => missedMachineOf(replicas, each) ?? [],
+  );
   const obstacle = control.partitionWork.machineCreation.lastError?.message;
   return {
-    machines: { map, unplaced, obstacle, absent: absentMachines(replicas), missingIndexes },
+    machines: { map, unplaced, obstacle, absent: absentMachines(replicas), missed, missingIndexes },
   };
 }
 
 /** What a rollback has left behind. */
 export function rollbackFindings({ ownReport, machines }: Facts): Finding[] {
   if (machines === undefined) return [];
-  const { map, absent, missingIndexes } = machines;
+  const { map, absent, missed, missingIndexes } = machines;
   return [
     ...absent.map(
       (name): Finding => ({
@@ -48,8 +51,12 @@ export function rollbackFindings({ ownReport, machines }: Facts): Finding[] {
         severity: 'warning',
         ...partitionFields(partitionsOfSpace(map, map.machines.indexOf(name))),
         summary: `the image of node ${ownReport.nodeId} lacks "${name}", so calls of that service fail`,
-        evidence: ['its replicas are stopped, and keep their data'],
-        nextStep: `Deploy an image that has "${name}", and it continues; until then, add or replace no node. To delete its data instead, call node.removeMachine('${name}').`,
+        evidence: [
+          missed.includes(name)
+            ? 'this node has none of its data, and is not ready; keep the disks of the others, and deploy there first'
+            : 'its replicas are stopped, and keep their data',
+        ],
+        nextStep: `Deploy an image that has "${name}", and it continues; until then, its replicas cannot move to other nodes or disks. To delete its data instead, call node.removeMachine('${name}').`,
       }),
     ),
     ...Array.from(

@@ -24,6 +24,7 @@ import {
   lacksMachine,
   lacksVoters,
   machineNameOf,
+  missedMachineOf,
   reviewImages,
 } from '../../replica/index.ts';
 import type { Api } from '../state/context.ts';
@@ -124,8 +125,11 @@ function buildReasons({ replicas, cluster }: Api): string[] {
 }
 
 function problemOf(api: Api, partition: Partition): string | undefined {
-  if (partition.stopError !== undefined)
-    return isOfAbsentMachine(api.replicas, partition.id) ? undefined : 'has stopped';
+  if (partition.stopError !== undefined) {
+    if (!isOfAbsentMachine(api.replicas, partition.id)) return 'has stopped';
+    const name = missedMachineOf(api.replicas, partition);
+    return name && `lacks the data of "${name}", which is copied only by images with that service`;
+  }
   if (!hasReplica(partition)) return undefined;
   if (hasLostState(partition)) return 'has a damaged or doubted state on this node';
   if (partition.trouble?.kind === 'locked') return 'has a database that another program has locked';

@@ -4,13 +4,13 @@
 // the option `machines`, with their code (docs/internals/builds.md#images-without-a-service).
 
 import { hash } from 'node:crypto';
-import { decode, encode, list, nothing, record, text } from '../../../base/codec.ts';
+import { decode, encode, list, nothing, optional, record, text } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import { unusedItems, unusedVariable } from '../../../base/unused.ts';
 import { spaceCountMax } from '../../../cluster/hash-ranges.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { voteResult } from '../../../raft/quorum.ts';
+import { isQuorum } from '../../../raft/quorum.ts';
 import { callPeer, connectedIds, isGettingReplicas, type Topic } from '../../peers/index.ts';
 import { codeHashOf, factoryOf, limitsIn, machinesMax, metaKeys } from '../../shared/index.ts';
 import { spaceHere } from '../replicas.ts';
@@ -26,10 +26,16 @@ type Told = Pick<Replicas['images'], 'known' | 'absentNames'>;
 interface Stored extends Told {
   readonly own: string;
   readonly names: readonly string[];
+  readonly missedNames: readonly string[] | undefined;
 }
 
 const toldFields = { known: list(text, imagesMax), absentNames: list(text, spaceCountMax) };
-const storedCodec = record<Stored>({ ...toldFields, own: text, names: list(text, machinesMax) });
+const storedCodec = record<Stored>({
+  ...toldFields,
+  own: text,
+  names: list(text, machinesMax),
+  missedNames: optional(list(text, spaceCountMax)),
+});
 
 /**
  * Called at the start. Only now is it certain whether the last image has lacked a machine: at its
@@ -45,6 +51,8 @@ export function loadImages(replicas: Replicas, meta: ReadonlyMap<string, Uint8Ar
   const lacked = cluster.map.machines.flatMap((name) =>
     name === undefined || last.names.includes(name) ? [] : name,
   );
+  const missedNames = last.missedNames ?? (cluster.map.machines.length > 0 ? lacked : undefined);
+  images.missedNames = missedNames?.filter((name) => !settings.machines.has(name));
   const hasRun =
     node.incarnation > 1 &&
     (last.known.includes(last.own) || lacked.every((name) => last.absentNames.includes(name)));
@@ -71,6 +79,16 @@ export function isOfAbsentMachine(replicas: Replicas, partitionId: PartitionId):
 }
 
 /**
+ * The machine of a partition, if this disk was added or emptied while that was absent, and so has
+ * none of its data. Were such a node ready, a rollout would go on to replace the remaining copies.
+ */
+export function missedMachineOf(replicas: Replicas, { id, raft }: Partition): string | undefined {
+  if (raft.log.lastIndex > 0 || !isOfAbsentMachine(replicas, id)) return undefined;
+  const name = replicas.cluster.map.machines[spaceHere(replicas, id) ?? -1] ?? '';
+  return replicas.images.missedNames?.includes(name) === false ? undefined : name;
+}
+
+/**
  * Whether the partition can have no leader, because too many of its voters are meant to lack its
  * machine. The last node of a rollback, and the first that has the machine again, must not wait.
  */
@@ -78,10 +96,12 @@ export function lacksVoters(replicas: Replicas, { id, raft }: Partition): boolea
   const { images, cluster, peers } = replicas;
   if (images.ofPeers.size === 0 || raft.leader !== undefined) return false;
   const name = cluster.map.machines[spaceHere(replicas, id) ?? -1] ?? '';
-  const votes = [...images.ofPeers].map(
-    ([peer, names]) => [peers.replicaIds.get(peer) ?? 0, !names.includes(name)] as const,
-  );
-  return voteResult(raft.confState, new Map(votes)) === 'lost';
+  if (![...images.ofPeers.values()].some((names) => names.includes(name))) return false;
+  return !isQuorum(raft.confState, (voter) => {
+    // The former replica of a readmitted member has no node.
+    const nodeId = peers.nodeIds.get(voter);
+    return nodeId !== undefined && images.ofPeers.get(nodeId)?.includes(name) !== true;
+  });
 }
 
 /**

@@ -182,7 +182,14 @@ export function newReplicas(
     ownStalls: newOwnStalls(),
     crashReports: { count: 0 },
     skips: newSkips(shared.settings.clock.wallMs()),
-    images: { own: '', known: [], absentNames: [], ofPeers: new Map(), askTick: 0 },
+    images: {
+      own: '',
+      known: [],
+      absentNames: [],
+      missedNames: undefined,
+      ofPeers: new Map(),
+      askTick: 0,
+    },
     stores: { troubledPartitions: new Set(), failStart: undefined },
   };
 }
@@ -196,6 +203,11 @@ interface Images {
   own: string;
   /** Those that the cluster has run, the latest last. */
   known: readonly string[];
+  /**
+   * The machines that this disk has lacked ever since its first map with machines. Until the start
+   * after that map it is undefined, which stands for all that the node lacks.
+   */
+  missedNames: readonly string[] | undefined;
   /** The machines that this node is meant to lack, whatever its image. */
   absentNames: readonly string[];
   /** The machines that each peer was meant to lack when it was last asked. */
