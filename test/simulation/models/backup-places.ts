@@ -48,6 +48,8 @@ interface Places {
   readonly foreign: Stored;
   /** The real place when its first cut was listed. No mishap begins before. */
   older: Stored | undefined;
+  /** A record of the real place whose writer has yet to find it there. */
+  unconfirmed?: { readonly nodeId: string; readonly name: string } | undefined;
   mishap: Mishap | undefined;
 }
 
@@ -132,6 +134,11 @@ function storeOf(
     const { kind, found = real, strayCounts } = mishapAt(places, nodeId) ?? {};
     if (kind === 'away' || (kind === 'full' && call === 'putIfAbsent')) throw new Error(kind);
     if (call === 'putIfAbsent' && name.startsWith('merged/')) run.count('bundles');
+    if (found === real && name.startsWith(recordsPrefix)) {
+      if (call === 'putIfAbsent' && !real.has(name)) places.unconfirmed = { nodeId, name };
+      else if (call === 'list' && places.unconfirmed?.nodeId === nodeId)
+        places.unconfirmed = undefined;
+    }
     if (found !== real && (call === 'putIfAbsent' || call === 'delete')) {
       const count = (strayCounts?.get(`${nodeId} ${call}`) ?? 0) + 1;
       strayCounts?.set(`${nodeId} ${call}`, count);
@@ -176,8 +183,12 @@ function beginMishap(
   const { kind, nodeIds, durationMs } = given;
   const others: Partial<Record<string, Stored>> = { empty: new Map(), older, foreign };
   const other = others[kind];
-  // A copy that is as long as the backup is no mishap: nothing tells it from the original.
-  const isOlder = kind !== 'older' || newestName(older) !== newestName(real);
+  // A copy that is as long as the backup is no mishap: nothing tells it from the original. An
+  // unconfirmed record does not count, because its writer must assume that it went astray.
+  const confirmed = new Map(real);
+  confirmed.delete(places.unconfirmed?.name ?? '');
+  const isOlder =
+    kind !== 'older' || ![real, confirmed].map(newestName).includes(newestName(older));
   places.mishap = {
     kind,
     nodeId:
