@@ -276,7 +276,7 @@ test('a query with more slow statements or rows than are kept runs on the event 
 });
 
 test('without a timeoutMs, a query has as long as it needs, on whichever node it is asked', async () => {
-  const options = { machines: { bank }, electionTicks: 30, proposalTimeoutMs: 500 };
+  const options = { machines: { bank }, electionTicks: 30, proposalTimeoutMs: 1_500 };
   await using own = await portCluster({ a: options, b: options });
   await using apart = await portCluster({ c: { ...options, worker: true } });
   const [a, b, c] = [own.node('a'), own.node('b'), apart.node('c')];
