@@ -107,6 +107,8 @@ export class FetchHandler {
     const { request, headers, respond, clientGone } = exchange;
     const { status } = answer;
     for (const [name, value] of Object.entries(headersOf(answer))) headers.set(name, String(value));
+    // A caller that polls, such as the dashboard, would keep its connection and the server open.
+    if (this.#streams.isStopping) headers.set('connection', 'close');
     const isBodiless = request.method === 'HEAD' || status === 204 || status === 304;
     if (!('stream' in answer)) {
       respond(new Response(isBodiless ? null : answer.body, { status, headers }));
