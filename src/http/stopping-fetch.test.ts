@@ -18,7 +18,7 @@ test('a caller that polls keeps its connection until the stop signal, and no lon
     stalledMs: 1_000,
     clock: systemClock,
     async handle({ url, send }) {
-      await send({ status: 200, ...(url === '/events' ? events : { body: '' }) } as never);
+      await send({ status: 200, ...(url === '/events' ? events : { body: '' }) });
     },
   });
   const connectionOf = async (path: string) =>
