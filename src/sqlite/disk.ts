@@ -6,6 +6,7 @@ import { once } from 'node:events';
 import * as fs from 'node:fs';
 import { promisify } from 'node:util';
 import { Worker } from 'node:worker_threads';
+import { removePath, removePathSync } from '../ports/file-system.ts';
 import { loadSqlite } from '../wal/directory/node-sqlite.ts';
 import { diskProgram } from './generated/programs.ts';
 
@@ -33,7 +34,7 @@ export interface Disk {
   /** These two take long, and hold up neither the checkpoints nor each other. */
   readonly copy: StatementRunner;
   readonly scan: StatementRunner;
-  sync(descriptor: number): Promise<void>;
+  readonly sync: (descriptor: number) => Promise<void>;
   /** @returns the bytes that were read */
   read(descriptor: number, buffer: Uint8Array, position: number): Promise<number>;
   append(descriptor: number, bytes: Uint8Array): Promise<void>;
@@ -57,7 +58,7 @@ export const inlineDisk: Disk = {
   sync: async (descriptor) => fs.fdatasyncSync(descriptor),
   read: async (descriptor, buffer, position) => fs.readSync(descriptor, buffer, { position }),
   append: async (descriptor, bytes) => fs.writeFileSync(descriptor, bytes),
-  remove: async (path) => fs.rmSync(path, { force: true }),
+  remove: async (path) => removePathSync(path),
 };
 
 export const backgroundDisk: Disk = {
@@ -68,7 +69,7 @@ export const backgroundDisk: Disk = {
   read: async (descriptor, buffer, position) =>
     (await promisify(fs.read)(descriptor, buffer, 0, buffer.byteLength, position)).bytesRead,
   append: (descriptor, bytes) => promisify(fs.writeFile)(descriptor, bytes),
-  remove: (path) => fs.promises.rm(path, { force: true }),
+  remove: (path) => removePath(path),
 };
 
 interface DiskThreadResponse {

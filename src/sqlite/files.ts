@@ -4,18 +4,17 @@ import {
   closeSync,
   existsSync,
   fstatSync,
-  ftruncateSync,
   mkdirSync,
   mkdtempSync,
   openSync,
-  renameSync,
-  rmSync,
   statfsSync,
+  truncateSync,
   writeFileSync,
 } from 'node:fs';
 import { constants, tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import process from 'node:process';
+import { discardPath, removePathSync, renameInline, syncDirectory } from '../ports/file-system.ts';
 import type { SnapshotData } from '../ports/state-machine.ts';
 import { type Instance, storeFileName } from '../services/instance.ts';
 import { backgroundDisk, type Disk, inlineDisk } from './disk.ts';
@@ -44,7 +43,9 @@ const probeBytes = 131_072;
 let temporaryDirectory: string | undefined;
 let temporaryCount = 0;
 /** Removes the temporary files of state machines that tests drop without closing them. */
-const abandoned = new FinalizationRegistry(removeAtOnce);
+const abandoned = new FinalizationRegistry((path: string) => {
+  for (const each of withCompanions(path)) discardPath(each);
+});
 
 export function filesOf(instance: Instance<object>): Files {
   const { directory, isRealTime } = instance.home ?? {};
@@ -55,7 +56,7 @@ export function filesOf(instance: Instance<object>): Files {
   }
   if (temporaryDirectory === undefined) {
     const made = mkdtempSync(join(tmpdir(), 'kommander-sqlite-'));
-    process.once('exit', () => rmSync(made, { recursive: true, force: true }));
+    process.once('exit', () => discardPath(made));
     temporaryDirectory = made;
   }
   const path = join(temporaryDirectory, `${++temporaryCount}.sqlite`);
@@ -70,9 +71,8 @@ export function makeDirectory({ path }: Files): void {
 
 /** Makes the names of the files durable, and that of their directory. */
 export async function syncNames({ path, disk }: Files): Promise<void> {
-  if (process.platform === 'win32') return;
-  await syncPath(disk, dirname(path), 'r');
-  await syncPath(disk, dirname(dirname(path)), 'r').catch((error: unknown) => {
+  await syncDirectory(dirname(path), disk.sync);
+  await syncDirectory(dirname(dirname(path)), disk.sync).catch((error: unknown) => {
     if ((error as NodeJS.ErrnoException).code !== 'EACCES') throw error;
   });
 }
@@ -98,9 +98,9 @@ export async function setAside(files: Files): Promise<void> {
   const { path } = files;
   if (!existsSync(path)) return;
   await removeFile(files, asidePath(files));
-  renameSync(path, asidePath(files));
+  await renameInline(path, asidePath(files));
   await syncNames(files);
-  if (existsSync(`${path}-wal`)) renameSync(`${path}-wal`, `${asidePath(files)}-wal`);
+  if (existsSync(`${path}-wal`)) await renameInline(`${path}-wal`, `${asidePath(files)}-wal`);
 }
 
 /**
@@ -123,7 +123,8 @@ export async function receive(files: Files, data: SnapshotData, insist: Insistin
       const { size } = fstatSync(descriptor);
       await insist(() => {
         // An attempt that hit a full disk may have written part of the chunk, so truncate that.
-        if (fstatSync(descriptor).size > size) ftruncateSync(descriptor, size);
+        // Windows does not truncate through a descriptor that appends.
+        if (fstatSync(descriptor).size > size) truncateSync(scratchPath, size);
         return disk.append(descriptor, piece);
       });
       unsyncedBytes += piece.byteLength;
@@ -138,15 +139,15 @@ export async function receive(files: Files, data: SnapshotData, insist: Insistin
 
 /** Makes the closed scratch file the database, which must have been removed. */
 export async function install(files: Files, check: () => void): Promise<void> {
-  await syncPath(files.disk, files.scratchPath, 'r+');
-  check();
-  renameSync(files.scratchPath, files.path);
+  const descriptor = openSync(files.scratchPath, 'r+');
+  await files.disk.sync(descriptor).finally(() => closeSync(descriptor));
+  await renameInline(files.scratchPath, files.path, check);
   await syncNames(files);
 }
 
 /** Removes a closed database whose files may be deleted in any order. */
 export function removeAtOnce(path: string): void {
-  for (const each of withCompanions(path)) rmSync(each, { force: true });
+  for (const each of withCompanions(path)) removePathSync(each);
 }
 
 export function removeScratch(files: Files): Promise<void> {
@@ -181,7 +182,7 @@ export function canWriteSmallFile({ path }: Files): boolean {
     try {
       writeFileSync(probePath, Buffer.alloc(probeBytes, 1));
     } finally {
-      rmSync(probePath, { force: true });
+      removePathSync(probePath);
     }
     return true;
   } catch (error) {
@@ -226,9 +227,4 @@ function pathsOf(path: string): Omit<Files, 'isKept' | 'disk'> {
 
 function withCompanions(path: string): string[] {
   return [path, `${path}-wal`, `${path}-shm`, `${path}-journal`];
-}
-
-async function syncPath(disk: Disk, path: string, flags: string): Promise<void> {
-  const descriptor = openSync(path, flags);
-  await disk.sync(descriptor).finally(() => closeSync(descriptor));
 }

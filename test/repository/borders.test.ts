@@ -34,6 +34,7 @@ const forPrograms = [
   'offline/index',
   'base',
   'time/system-clock',
+  'ports/file-system',
   'net/index',
   'supervisor/index',
   'client/protocol/',

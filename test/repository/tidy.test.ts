@@ -32,6 +32,7 @@ const timeExceptions: Readonly<Record<string, string>> = {
   'src/cli/remote/once.ts': 'draws the idempotency key of a command',
   'src/cli/demo/': 'drives real processes from outside, and measures them',
   'src/http/api.ts': 'bounds how long real sockets may take to drain',
+  'src/ports/file-system.ts': 'waits for another program to close a real file',
   'src/server/keys/routes/leases.ts': 'draws the id of a lease, which is its secret',
   'src/server/serve/serve.ts': 'bounds the end of a real process',
   'src/transport/security/challenge.ts': 'draws what makes a proof valid for one handshake only',
@@ -56,6 +57,16 @@ test('only src/time reads the time, sets timers or draws randomness', () => {
     .filter((file) => folderOf(file) !== 'time')
     .flatMap((file) => matches(file, forbidden));
   expectOnly(offenders, timeExceptions);
+});
+
+test('only one module renames and removes files, because it knows what Windows refuses', () => {
+  const calls =
+    /(?:await |=> |^\s+|fs\.|promises\.)(?:rm|rmdir)\(|(?:await |=> |fs\.|promises\.)(?:rename|unlink)\(|\b(?:rename|rm|rmdir|unlink)Sync\b/;
+  const offenders = code.flatMap((file) => matches(file, calls));
+  expectOnly(offenders, {
+    'src/ports/file-system.ts': 'is that module',
+    'src/server/serve/watch-mode.ts': 'moves the data of a development node aside',
+  });
 });
 
 test('state is a field of its owner, and not hidden in a weak table of a module', () => {

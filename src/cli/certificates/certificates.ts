@@ -8,7 +8,7 @@ import {
   X509Certificate,
 } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { mkdir, open, readdir, readFile, rm } from 'node:fs/promises';
+import { mkdir, open, readdir, readFile } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import path from 'node:path';
 import { isNodeId, nodeIdRule } from '../../base/endpoint.ts';
@@ -18,6 +18,7 @@ import { usageError } from '../../base/usage-error.ts';
 import { decodePemFile } from '../../base/written-text.ts';
 import type { Clock } from '../../index.ts';
 import { belongsTo } from '../../net/index.ts';
+import { removePath } from '../../ports/file-system.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { type CertificateContent, signCertificate } from './x509.ts';
 
@@ -230,7 +231,7 @@ async function writePair(
     await writeNew(path.join(directory, `${name}.pem`), pem, 0o666);
   } catch (error) {
     // A key without a certificate would make the next attempt fail.
-    await rm(keyFile);
+    await removePath(keyFile);
     throw error;
   }
   return { certificate: new X509Certificate(pem), privateKey, isReused: false };
@@ -242,7 +243,7 @@ async function writeNew(file: string, text: string | Buffer, mode: number): Prom
   try {
     await handle.writeFile(text);
   } catch (error) {
-    await rm(file);
+    await removePath(file);
     throw error;
   } finally {
     await handle.close();

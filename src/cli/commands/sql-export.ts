@@ -2,20 +2,13 @@
 // only when it is complete.
 
 import { once } from 'node:events';
-import {
-  closeSync,
-  fsyncSync,
-  lstatSync,
-  openSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { closeSync, fsyncSync, lstatSync, openSync, writeFileSync } from 'node:fs';
 import process from 'node:process';
 import type { Command } from 'commander';
 import { isKommanderError, KommanderError, UntypedKommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
 import { usageError } from '../../base/usage-error.ts';
+import { removePathSync, renamePathSync } from '../../ports/file-system.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
 import { databaseWriter } from '../export/database-file.ts';
@@ -140,10 +133,10 @@ async function toFile(
       })
       .finally(() => closeSync(file));
     checkPathIsFree();
-    renameSync(partial, path);
+    renamePathSync(partial, path);
     return outcome;
   } finally {
-    rmSync(partial, { force: true });
+    removePathSync(partial);
   }
 }
 

@@ -3,9 +3,10 @@
 // all nodes always accept each other.
 
 import { randomBytes } from 'node:crypto';
-import { renameSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
+import { renamePathSync } from '../../ports/file-system.ts';
 import type { DemoOptions } from './options.ts';
 
 /**
@@ -65,7 +66,7 @@ function withSecrets(directory: string, nodeIds: readonly string[]): NodeSecurit
     for (const nodeId of nodeIds) {
       const draft = `${fileOf(nodeId)}.draft`;
       writeFileSync(draft, `${secrets.join('\n')}\n`, { mode: 0o600 });
-      renameSync(draft, fileOf(nodeId));
+      renamePathSync(draft, fileOf(nodeId));
     }
   }
 

@@ -1,10 +1,11 @@
 // The data directory of a run of the demo. Every run makes a new one. The last one is kept for
 // inspection; earlier ones are removed when a new run begins, so that the disk does not fill.
 
-import { mkdirSync, readdirSync, rmSync } from 'node:fs';
+import { mkdirSync, readdirSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { messageOf } from '../../base/thrown.ts';
 import { usageError } from '../../base/usage-error.ts';
+import { removePathSync } from '../../ports/file-system.ts';
 
 const namePattern = /^demo-\d{14}-(\d+)$/;
 
@@ -33,7 +34,7 @@ function makeFresh(parent: string, wallMs: number): string {
   for (const name of readdirSync(parent)) {
     const processId = Number(namePattern.exec(name)?.[1]);
     if (!Number.isInteger(processId) || isRunning(processId)) continue;
-    rmSync(join(parent, name), { recursive: true, force: true });
+    removePathSync(join(parent, name), { recursive: true });
   }
   const stamp = new Date(wallMs).toISOString().replaceAll(/\D/g, '').slice(0, 14);
   const directory = resolve(parent, `demo-${stamp}-${process.pid}`);

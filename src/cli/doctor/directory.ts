@@ -2,13 +2,14 @@
 // the one thing that is written is a small file for timing syncs, and only while no process has the
 // store open.
 
-import { open, rm, stat } from 'node:fs/promises';
+import { open, stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import { shellWord } from '../../base/shell-word.ts';
 import type { Clock } from '../../index.ts';
 import { type DirectoryFacts, describeDirectory } from '../../offline/index.ts';
+import { removePath } from '../../ports/file-system.ts';
 import type { ServeOptions } from '../../server/options/serve.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { type Check, failed, ok, problemOf, unchecked, warning } from './check.ts';
@@ -127,7 +128,7 @@ export async function checkSync(
       }
     } finally {
       await file.close();
-      await rm(path);
+      await removePath(path);
     }
   } catch (error) {
     return failed(

@@ -3,17 +3,10 @@
 // `index.js` imports them. Release 0.5.0 wrote numbered bundles instead, listed in `versions.json`
 // (the "record"). A folder may have both formats.
 
-import {
-  existsSync,
-  mkdirSync,
-  readdirSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import * as v from 'valibot';
+import { removePathSync, renamePathSync } from '../../ports/file-system.ts';
 import { type Build, buildsFormat, buildsIn, type Head, headsIn } from '../builds/format.ts';
 import { asStored, exactHash } from '../hashes.ts';
 import { bundleName, recordFormat, type VersionsRecord } from '../record.ts';
@@ -154,7 +147,7 @@ export function writeFolder({ folder, index }: Service, contents: Contents): num
     // An unchanged file is not written, or a program that watches the folder would restart.
     if (existsSync(path) && asStored(readFileSync(path, 'utf8')) === text) return;
     writeFileSync(`${path}.new`, text);
-    renameSync(`${path}.new`, path);
+    renamePathSync(`${path}.new`, path);
   };
   const numbers = recordIn(folder)?.versions.map(({ number }) => number) ?? [];
   const removed = numbers.filter((each) => !record?.versions.some(({ number }) => number === each));
@@ -164,8 +157,8 @@ export function writeFolder({ folder, index }: Service, contents: Contents): num
   write(index, indexText(contents));
   write(index.replace(/\.(m?)js$/, '.d.$1ts'), typesText((head ?? record)?.migrationsFolder));
   if (head !== undefined) write('.gitattributes', attributes);
-  for (const number of removed) rmSync(join(folder, bundleName(number)), { force: true });
-  if (record === undefined) rmSync(join(folder, recordName), { force: true });
+  for (const number of removed) removePathSync(join(folder, bundleName(number)));
+  if (record === undefined) removePathSync(join(folder, recordName));
   return removed;
 }
 

@@ -10,12 +10,13 @@
 // folder's `record` lists the numbered versions that release 0.5.0 froze instead of
 // builds.
 
-import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
 import { pathToFileURL } from 'node:url';
 import { must } from '../../base/assert.ts';
 import { messageOf } from '../../base/thrown.ts';
+import { removePathSync } from '../../ports/file-system.ts';
 import type { AnyDefinition } from '../../services/definition.ts';
 import { storageOf } from '../../services/service/store.ts';
 import { counterpartsOf } from '../builds/counterparts.ts';
@@ -53,7 +54,7 @@ export async function loadedModule(service: Service, text: string): Promise<Expo
     const problem = `its bundle fails to load: ${messageOf(cause)}`;
     throw refusal(`"${service.name}" cannot be frozen: ${problem}`, cause);
   } finally {
-    rmSync(created ?? path, { recursive: true, force: true });
+    removePathSync(created ?? path, { recursive: true });
   }
 }
 

@@ -4,18 +4,11 @@
 // the usual path writes nothing. A note must survive only a process crash, so it is not synced. It
 // is only an aid, so errors of the file system are ignored.
 
-import {
-  closeSync,
-  mkdirSync,
-  openSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  writeSync,
-} from 'node:fs';
+import { closeSync, mkdirSync, openSync, readdirSync, readFileSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { ByteReader } from '../../base/bytes.ts';
 import { encodeShared } from '../../base/codec.ts';
+import { removePathSync } from '../../ports/file-system.ts';
 import type { CommittedEntry } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { timestampWallMs } from '../../time/timestamp.ts';
@@ -76,7 +69,8 @@ export function readNotes(directory: string | undefined): Stop[] {
 }
 
 export function removeNote(directory: string | undefined, partitionId: PartitionId): void {
-  if (directory !== undefined) ignoringErrors(() => rmSync(notePath(directory, partitionId)));
+  if (directory !== undefined)
+    ignoringErrors(() => removePathSync(notePath(directory, partitionId)));
 }
 
 function notePath(directory: string, partitionId: PartitionId): string {

@@ -3,7 +3,7 @@
 // the final name is therefore always complete, even after a crash. Reading checks every file again.
 
 import { createHash } from 'node:crypto';
-import { type FileHandle, lstat, mkdir, open, rename, rm } from 'node:fs/promises';
+import { type FileHandle, lstat, mkdir, open } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import { utf8Text } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
@@ -19,8 +19,8 @@ import {
   isFileName,
   manifestBytesMax,
 } from '../../node/shared/formats/backup.ts';
+import { removePath, renamePath, syncDirectory } from '../../ports/file-system.ts';
 import { timestampWallMs } from '../../time/timestamp.ts';
-import { syncDirectory } from '../../wal/directory/store-directory.ts';
 import { isOutOfSpace } from '../../wal/files/files.ts';
 import { type SingleBackup, singleSource } from './single-source.ts';
 import { type ChosenSource, checkSource } from './source.ts';
@@ -66,11 +66,11 @@ async function writeAndRename(
   try {
     const manifest = await receive(stream, tempPath);
     await syncDirectory(tempPath);
-    await rename(tempPath, path);
+    await renamePath(tempPath, path);
     await syncDirectory(dirname(path));
     return manifest;
   } catch (error) {
-    await rm(tempPath, { recursive: true, force: true });
+    await removePath(tempPath, { recursive: true });
     throw error;
   }
 }

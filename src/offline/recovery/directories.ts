@@ -2,9 +2,9 @@
 // which are only read, and those of the new members. Planning produces the new logs once, only to
 // take their digests.
 
-import { rm } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import { assert, must } from '../../base/assert.ts';
+import { removePath } from '../../ports/file-system.ts';
 import { closedSnapshots } from '../../wal/closed/snapshot-copy.ts';
 import { type StoreSurvey, surveyStore } from '../../wal/closed/store-survey.ts';
 import { lockStoreForReading } from '../../wal/directory/store-lock.ts';
@@ -82,7 +82,7 @@ export async function buildMember(
   // Taking the lock first fails if that attempt is still writing.
   const tempPath = `${path}.unfinished-${plan.id}`;
   (await lockStoreForReading(tempPath)).unlock();
-  await rm(tempPath, { recursive: true, force: true });
+  await removePath(tempPath, { recursive: true });
   await buildStore({
     engine,
     tempPath,

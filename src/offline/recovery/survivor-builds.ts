@@ -5,8 +5,9 @@
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import { basename, dirname, join, relative } from 'node:path';
 import { intactBuildIn } from '../../frozen/builds/format.ts';
+import { syncDirectory } from '../../ports/file-system.ts';
 import { buildsFolderName } from '../../services/deployed.ts';
-import { stateFolderName, syncDirectory } from '../../wal/directory/store-directory.ts';
+import { stateFolderName } from '../../wal/directory/store-directory.ts';
 import { unlessMissing } from '../../wal/files/files.ts';
 
 /** The copies are durable afterwards. @throws the errors of the file system */

@@ -2,12 +2,17 @@
 // store is created beside the damaged one, checked, and moved to its place at the very end. The
 // damaged one is kept under another name. plan.ts decides what may be repaired.
 
-import { rename } from 'node:fs/promises';
-import { dirname, resolve } from 'node:path';
+import { basename, dirname, resolve } from 'node:path';
 import { KommanderError } from '../../base/errors.ts';
+import {
+  canRenameOpenDirectory,
+  removePath,
+  renameInline,
+  syncDirectory,
+} from '../../ports/file-system.ts';
 import type { LogIndex, Term } from '../../raft/types.ts';
 import type { StoreSurvey } from '../../wal/closed/store-survey.ts';
-import { syncDirectory } from '../../wal/directory/store-directory.ts';
+import { guardAgainstOpening } from '../../wal/directory/store-lock.ts';
 import { describeEntry } from '../inspection.ts';
 import {
   buildStore,
@@ -17,7 +22,7 @@ import {
   storeDifferences,
   storeNotMovedError,
 } from '../stores/build.ts';
-import { withClosedStore } from '../stores/engines.ts';
+import { type ClosedStore, withClosedStore } from '../stores/engines.ts';
 import { countedItems, entryCounter, type Progress } from '../stores/progress.ts';
 import { reportOf, type WalReport } from '../stores/report.ts';
 import { hardStateAfter, type PartitionRepair, repairedItems } from './entries.ts';
@@ -71,7 +76,7 @@ export async function repairStore(
     );
     const check = (found: StoreSurvey): string[] => problemsIn(found, survey, repairs);
     await buildStore({ engine: store.engine, tempPath, source: store.path, items, check });
-    const keptAs = await swap(target, tempPath);
+    const keptAs = await swap(store, tempPath);
     return { outcome: 'repaired', repairs: repairs.map(repairText), keptAs };
   });
 }
@@ -218,15 +223,21 @@ function repairText({ need, peer, committed }: PartitionRepair): string {
  * Renames the damaged store and moves the new one to its place. Returns the new name of the damaged
  * one.
  */
-async function swap(target: string, tempPath: string): Promise<string> {
+async function swap(store: ClosedStore, tempPath: string): Promise<string> {
+  const target = store.path;
   const names = (await namesIn(dirname(target))) ?? [];
-  const base = target.slice(dirname(target).length + 1);
+  const base = basename(target);
   for (let number = 1; number <= keptMax; number++) {
     const name = `${base}.damaged-${number}`;
     if (names.includes(name)) continue;
     const kept = resolve(dirname(target), name);
-    await rename(target, kept).catch((cause: unknown) => {
-      throw storeNotMovedError({ tempPath, target }, cause);
+    const checkUnopened = guardAgainstOpening(target);
+    if (!canRenameOpenDirectory()) await store.close();
+    await renameInline(target, kept, checkUnopened).catch(async (cause: unknown) => {
+      if (!(cause instanceof KommanderError)) throw storeNotMovedError({ tempPath, target }, cause);
+      // The new store lacks what that node may have written.
+      await removePath(tempPath, { recursive: true });
+      throw cause;
     });
     await placeStore(tempPath, target);
     await syncDirectory(dirname(target));

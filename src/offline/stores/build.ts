@@ -6,9 +6,16 @@
 // log begins, with the state there. The mark is the file that identifies a directory as a finished
 // store.
 
-import { constants, cp, mkdir, readdir, rename, rm, rmdir } from 'node:fs/promises';
+import { constants, cp, mkdir, readdir } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import { KommanderError } from '../../base/errors.ts';
+import {
+  removeEmptyDirectory,
+  removePath,
+  renamePath,
+  syncDirectory,
+  syncFile,
+} from '../../ports/file-system.ts';
 import type { SnapshotStore } from '../../ports/snapshot-store.ts';
 import { emptyConfState, emptyHardState } from '../../raft/types.ts';
 import { copySnapshots } from '../../wal/closed/snapshot-copy.ts';
@@ -19,13 +26,7 @@ import {
   type SurveyedPartition,
   surveyStore,
 } from '../../wal/closed/store-survey.ts';
-import {
-  publishMark,
-  stateFolderName,
-  syncDirectory,
-  syncFile,
-  withholdMark,
-} from '../../wal/directory/store-directory.ts';
+import { publishMark, stateFolderName, withholdMark } from '../../wal/directory/store-directory.ts';
 import { isOutOfSpace, unlessMissing } from '../../wal/files/files.ts';
 import type { WalEngine } from './engines.ts';
 import { checkedBases, type StoredBases, withBasesNoted } from './snapshots.ts';
@@ -77,7 +78,7 @@ export async function buildStore(build: {
     await build.complete?.();
     await publishMark(tempPath);
   } catch (error) {
-    await rm(tempPath, { recursive: true, force: true });
+    await removePath(tempPath, { recursive: true });
     throw error;
   }
 }
@@ -89,8 +90,8 @@ export async function buildStore(build: {
  */
 export async function placeStore(tempPath: string, target: string): Promise<void> {
   try {
-    if ((await namesIn(target)) !== undefined) await rmdir(target);
-    await rename(tempPath, target);
+    if ((await namesIn(target)) !== undefined) await removeEmptyDirectory(target);
+    await renamePath(tempPath, target);
     await syncDirectory(dirname(resolve(target)));
   } catch (cause) {
     throw storeNotMovedError({ tempPath, target }, cause);

@@ -66,11 +66,14 @@ export async function openClosedStore(path: string): Promise<ClosedStore> {
   const lock = await lockStoreForReading(path);
   try {
     const reader = await engine.read(path);
+    let isOpen = true;
     return {
       path,
       engine,
       items: (only) => reader.items(only),
       async close() {
+        if (!isOpen) return;
+        isOpen = false;
         await reader.close();
         lock.unlock();
       },

@@ -10,11 +10,11 @@
 //    loop after all.
 
 import { mkdtempSync } from 'node:fs';
-import { rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { assert } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
+import { removePath } from '../../ports/file-system.ts';
 import { reasonOf } from '../../services/commands/thrown.ts';
 import {
   briefMs,
@@ -230,7 +230,7 @@ export class Queries {
       return await this.#answer(call, { run, session, trust }, signal);
     } finally {
       await session?.end();
-      if (directory !== undefined) await rm(directory, { recursive: true, force: true });
+      if (directory !== undefined) await removePath(directory, { recursive: true });
     }
   }
 

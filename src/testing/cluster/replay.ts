@@ -10,7 +10,7 @@
 // Each of the two machines is wrapped in a `Recorder`, which notes what every entry has done.
 
 import { createReadStream } from 'node:fs';
-import { mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises';
+import { mkdtemp, readFile, stat, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
@@ -22,6 +22,7 @@ import { machinePart } from '../../node/shared/formats/snapshot-descriptor.ts';
 import { commandsIn } from '../../offline/backup/commands.ts';
 import { keptAlive } from '../../offline/backup/open-backup.ts';
 import type { SourceCopy } from '../../offline/backup/source.ts';
+import { removePath } from '../../ports/file-system.ts';
 import { type ServiceStep, serviceStepCodec, serviceStepType } from '../../ports/service-steps.ts';
 import type { CommittedEntry, SnapshotBytes, StateMachine } from '../../ports/state-machine.ts';
 import { commandOf, isConsumerStep } from '../../services/service/calls.ts';
@@ -142,7 +143,7 @@ export function replayBackup(check: BackupCheck): Promise<ReplayReport> {
           .flatMap(({ old, next }) => (next ? [old, next] : [old]))
           .map((each) => each.close()),
       );
-      await rm(directory, { recursive: true, force: true });
+      await removePath(directory, { recursive: true });
     }
     const { commandCount, differenceCount, differences, sinceMs } = replay;
     const times = { since: new Date(sinceMs), until: new Date(timeMs) };

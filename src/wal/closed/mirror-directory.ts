@@ -1,11 +1,12 @@
 // A temporary directory in which a tool copies the store that it reads. The copy may be as large as
 // the store, so the directory is removed when the tool ends, even if a signal ends it.
 
-import { existsSync, rmSync } from 'node:fs';
-import { mkdtemp, rm } from 'node:fs/promises';
+import { existsSync } from 'node:fs';
+import { mkdtemp } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { errorCodeOf } from '../../base/thrown.ts';
+import { discardPath, removePath } from '../../ports/file-system.ts';
 
 const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
 
@@ -30,14 +31,14 @@ export async function makeMirrorDirectory(): Promise<MirrorDirectory> {
     path,
     async remove() {
       for (const signal of signals) process.off(signal, end);
-      await rm(path, { recursive: true, force: true });
+      await removePath(path, { recursive: true });
     },
   };
 }
 
 function tryRemove(path: string): void {
   try {
-    rmSync(path, { recursive: true, force: true });
+    discardPath(path);
   } catch (error) {
     if (errorCodeOf(error) !== 'ENOTEMPTY') throw error;
   }

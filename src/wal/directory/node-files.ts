@@ -3,15 +3,16 @@
 
 import { randomInt } from 'node:crypto';
 import * as fs from 'node:fs';
-import { mkdir, readdir, rename, rm, stat } from 'node:fs/promises';
+import { mkdir, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { removePath, renamePath, syncLocalDirectory } from '../../ports/file-system.ts';
 import { hasDirectWrites } from '../files/direct-writes.ts';
 import { type DiskPace, newPace } from '../files/disk-pace.ts';
 import { type FileEntry, type Files, unlessMissing } from '../files/files.ts';
 import { freeBytesGauge } from '../files/free-bytes.ts';
 import { type Disk, openStoredFile } from '../files/node-file.ts';
 import { importSqlite } from './node-sqlite.ts';
-import { claimStoreDirectory, type StoreFormat, syncDirectory } from './store-directory.ts';
+import { claimStoreDirectory, type StoreFormat } from './store-directory.ts';
 import { lockStore, type WriterLock } from './store-lock.ts';
 
 /** @throws MISSING_DEPENDENCY, WAL_VERSION, WAL_FAILED, WAL_LOCKED, DISK_FULL from `claim` */
@@ -52,7 +53,7 @@ export function directoryFiles(storePath: string, name: string): Files {
       const isNew = (await mkdir(path, { recursive: true, mode: 0o700 })) !== undefined;
       // An earlier process may have ended between a rename and its sync. The log store syncs its
       // own directory.
-      await syncDirectory(isNew ? storePath : path);
+      await syncLocalDirectory(isNew ? storePath : path);
     },
     async release() {},
     ...filesIn(path, undefined),
@@ -103,14 +104,13 @@ function filesIn(
       const isDirect = isAppended && isDirectDisk();
       return openStoredFile(disk, join(path, name), { flags, isDirect });
     },
-    rename: (from, to) => rename(join(path, from), join(path, to)),
+    rename: (from, to) => renamePath(join(path, from), join(path, to)),
     async remove(name) {
       const file = join(path, name);
       // Check synchronously whether the file exists: on a busy node, every call of the thread pool
       // waits for a whole turn of the event loop.
-      if (fs.lstatSync(file, { throwIfNoEntry: false }) !== undefined)
-        await rm(file, { force: true });
+      if (fs.lstatSync(file, { throwIfNoEntry: false }) !== undefined) await removePath(file);
     },
-    syncNames: () => syncDirectory(path),
+    syncNames: () => syncLocalDirectory(path),
   };
 }

@@ -2,13 +2,13 @@
 // `KOMMANDER` (the "mark") names the engine and the version that wrote the store, so that no engine
 // mistakes the files of another one for an empty store.
 
-import { closeSync, existsSync, fsync, openSync } from 'node:fs';
-import { access, constants, mkdir, open, readdir, readFile, rename } from 'node:fs/promises';
+import { existsSync } from 'node:fs';
+import { access, constants, mkdir, open, readdir, readFile } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 import process from 'node:process';
-import { promisify } from 'node:util';
 import { invalidOption, KommanderError } from '../../base/errors.ts';
 import { isError } from '../../base/thrown.ts';
+import { renamePath, syncLocalDirectory } from '../../ports/file-system.ts';
 import { isOutOfSpace, unlessMissing } from '../files/files.ts';
 import { dataNamesIn } from './ignored-names.ts';
 
@@ -54,7 +54,7 @@ export async function claimStoreDirectory(path: string, format: StoreFormat): Pr
     const firstMade = await mkdir(resolve(path), { recursive: true, mode: 0o700 });
     // Node.js's permission model may forbid all syncs. Try one now, to fail before any file is
     // written.
-    if ('permission' in process) await syncDirectory(path);
+    if ('permission' in process) await syncLocalDirectory(path);
     if (await holdsStore(path, format)) return;
     await writeMark(path, markOf(format));
     if (firstMade !== undefined) await syncParents(path, firstMade);
@@ -169,14 +169,14 @@ function formatIn(text: string): StoreFormat | undefined {
  * Marks a store as unfinished while it is filled. Until `publishMark`, the store cannot be opened.
  */
 export async function withholdMark(path: string): Promise<void> {
-  await rename(join(path, markName), join(path, unfinishedName));
-  await syncDirectory(path);
+  await renamePath(join(path, markName), join(path, unfinishedName));
+  await syncLocalDirectory(path);
 }
 
 /** Marks the store as finished. After this, the whole store survives a power loss. */
 export async function publishMark(path: string): Promise<void> {
-  await rename(join(path, unfinishedName), join(path, markName));
-  await syncDirectory(path);
+  await renamePath(join(path, unfinishedName), join(path, markName));
+  await syncLocalDirectory(path);
 }
 
 function unfinishedStoreError(path: string): KommanderError {
@@ -256,8 +256,8 @@ async function writeMark(path: string, text: string): Promise<void> {
   } finally {
     await file.close();
   }
-  await rename(draft, join(path, markName));
-  await syncDirectory(path);
+  await renamePath(draft, join(path, markName));
+  await syncLocalDirectory(path);
 }
 
 /**
@@ -270,32 +270,7 @@ async function syncParents(path: string, firstMade: string): Promise<void> {
     // Under the permission model the parent may be out of reach. The usual file systems store the
     // name of a new directory with its first sync.
     if ('permission' in process && !process.permission.has('fs.read', at)) return;
-    await syncDirectory(at);
+    await syncLocalDirectory(at);
     if (at === top || at === dirname(at)) return;
-  }
-}
-
-/** After this, earlier creations, renames and removals in the directory survive a power loss. */
-export async function syncDirectory(path: string): Promise<void> {
-  // Windows cannot open directories. NTFS journals their changes.
-  if (process.platform === 'win32') return;
-  // Node.js's permission model allows syncs only through a `FileHandle`.
-  if ('permission' in process) return syncFile(path);
-  // Only the sync waits for the disk, so only the sync runs in the thread pool.
-  const fd = openSync(path, 'r');
-  try {
-    await promisify(fsync)(fd);
-  } finally {
-    closeSync(fd);
-  }
-}
-
-/** After this, the content of the file survives a power loss. */
-export async function syncFile(path: string): Promise<void> {
-  const file = await open(path, 'r');
-  try {
-    await file.sync();
-  } finally {
-    await file.close();
   }
 }

@@ -156,6 +156,20 @@ export async function lockStoreForReading(path: string): Promise<StoreLock> {
   }
 }
 
+/**
+ * For a tool that must give up its lock before it has finished.
+ *
+ * @returns a check that throws WAL_LOCKED if a node has opened the store since this call
+ */
+export function guardAgainstOpening(path: string): () => void {
+  const file = join(path, lockName);
+  const openedNs = (): bigint | undefined => (existsSync(file) ? modifiedNs(file) : undefined);
+  const lastOpenedNs = openedNs();
+  return () => {
+    if (openedNs() !== lastOpenedNs) throw inUse(path, undefined);
+  };
+}
+
 function inUse(path: string, cause: unknown): KommanderError {
   return new KommanderError(
     `the log store ${path} is open: stop the node that uses it, then try again`,

@@ -6,9 +6,10 @@
 // recovered one, acknowledged batches are lost.
 
 import { createReadStream } from 'node:fs';
-import { copyFile, link, mkdir, open, readdir, rm, stat } from 'node:fs/promises';
+import { copyFile, link, mkdir, open, readdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { buffer as readAll } from 'node:stream/consumers';
+import { removePath } from '../../ports/file-system.ts';
 import type { UnreadableEnd } from '../../ports/wal.ts';
 import { unlessMalformed } from '../engine/damage.ts';
 import { type BatchMark, batchMarkBytesMax, decodeBatchMark } from '../engine/record.ts';
@@ -80,12 +81,12 @@ export async function keepLogsAside(path: string): Promise<string[]> {
  * elsewhere.
  */
 export async function dropKeptLogs(path: string, names: readonly string[]): Promise<void> {
-  for (const name of names) await rm(join(path, asideName, name), { force: true });
+  for (const name of names) await removePath(join(path, asideName, name));
 }
 
 /** Removes all copies, once it is clear that nothing is lost. */
 export async function forgetKeptLogs(path: string): Promise<void> {
-  await rm(join(path, asideName), { recursive: true, force: true });
+  await removePath(join(path, asideName), { recursive: true });
 }
 
 /** The highest batch of store `identity` that the copies prove to have been synced, or 0. */

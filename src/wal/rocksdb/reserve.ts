@@ -4,9 +4,10 @@
 // that case, and created again when there is space. The file grows with the logs, in steps, while
 // the store is in use.
 
-import { open, rm, stat } from 'node:fs/promises';
+import { open, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { seededRandom } from '../../base/random.ts';
+import { removePath } from '../../ports/file-system.ts';
 import { isOutOfSpace, unlessMissing } from '../files/files.ts';
 import { logBytes } from './recovery.ts';
 
@@ -41,7 +42,7 @@ export function reserveBytesFor(loggedBytes: number): number {
  */
 export async function freeReserveIfNeeded(path: string, freeBytes: number): Promise<boolean> {
   if (freeBytes >= bytesToOpen(await logBytes(path))) return false;
-  await rm(join(path, reserveName), { force: true });
+  await removePath(join(path, reserveName));
   return true;
 }
 

@@ -6,20 +6,12 @@
 // journal is searched before anything is written and before the store is closed, because both would
 // change the journal.
 
-import {
-  closeSync,
-  copyFileSync,
-  existsSync,
-  linkSync,
-  openSync,
-  readSync,
-  renameSync,
-} from 'node:fs';
+import { closeSync, copyFileSync, existsSync, linkSync, openSync, readSync } from 'node:fs';
 import { join } from 'node:path';
 import { utf8Bytes } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { readmissionAdvice } from '../../base/wording.ts';
-import { syncDirectory, syncFile } from '../directory/store-directory.ts';
+import { renamePath, syncDirectory, syncFile } from '../../ports/file-system.ts';
 import { unlessMalformed } from '../engine/damage.ts';
 import { type BatchMark, batchMarkBytesMax, decodeBatchMark } from '../engine/record.ts';
 import { journalName } from './store.ts';
@@ -76,7 +68,7 @@ async function keepJournal(path: string): Promise<void> {
     // fails too, its error says why.
     copyFileSync(journal, `${kept}.draft`);
     await syncFile(`${kept}.draft`);
-    renameSync(`${kept}.draft`, kept);
+    await renamePath(`${kept}.draft`, kept);
   }
   await syncDirectory(path);
 }

@@ -4,11 +4,12 @@
 // batch changes. A run is a row with contiguous entries of one term; a base is the point from which
 // a log is replayed.
 
-import { closeSync, openSync, rmSync, statSync, writeSync } from 'node:fs';
+import { closeSync, openSync, statSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assert, must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
+import { removePathSync } from '../../ports/file-system.ts';
 import { decodeRun, readRunHeader, runHeaderBytes } from '../../ports/run.ts';
 import { importSqlite, sqliteCodeOf } from '../directory/node-sqlite.ts';
 import { corrupt, decodeOrThrowCorrupt, unlessMalformed } from '../engine/damage.ts';
@@ -223,7 +224,7 @@ function isOverQuota(path: string, cause: unknown): boolean {
   } catch (error) {
     return isOutOfSpace(error);
   } finally {
-    rmSync(probe, { force: true });
+    removePathSync(probe);
   }
 }
 

@@ -1,19 +1,11 @@
 // Writes the state of a replica that may have diverged to a file before it is replaced, so that an
 // administrator can see what differed. For a state in SQLite, the file is a database.
 
-import {
-  closeSync,
-  existsSync,
-  fdatasync,
-  mkdirSync,
-  openSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { closeSync, existsSync, fdatasync, mkdirSync, openSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import { nextTurn } from '../../../base/sleep.ts';
+import { removePathSync, renameInline } from '../../../ports/file-system.ts';
 import type { Partition } from '../../replica/index.ts';
 import {
   appendAll,
@@ -60,9 +52,9 @@ export async function writeDivergedStateFile(
     } finally {
       closeSync(descriptor);
     }
-    renameSync(partPath, path);
+    await renameInline(partPath, path);
     return path;
   } finally {
-    rmSync(partPath, { force: true });
+    removePathSync(partPath);
   }
 }

@@ -4,11 +4,12 @@
 // which reveals truncated or changed files. "Evidence" is the former name of crash reports; it
 // remains in the format's name, the file names and the error code.
 
-import { mkdirSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
+import { mkdirSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { crc32 } from 'node:zlib';
 import { KommanderError } from '../../../base/errors.ts';
 import { isObject } from '../../../base/plain-object.ts';
+import { removePathSync } from '../../../ports/file-system.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { CoreConfig, CoreState } from '../../../raft/core-state.ts';
@@ -189,6 +190,6 @@ function removeOldest(directory: string, newName: string): void {
   const names = readdirSync(directory).filter((name) => namePattern.test(name));
   const others = names.filter((name) => name !== newName).sort();
   for (const name of others.slice(0, Math.max(0, others.length + 1 - filesMax))) {
-    rmSync(join(directory, name));
+    removePathSync(join(directory, name));
   }
 }

@@ -2,8 +2,9 @@
 // do so: a machine's name is removed from the cluster only after all nodes have been deployed
 // without it.
 
-import { readdir, rm } from 'node:fs/promises';
+import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
+import { removePath } from '../../../ports/file-system.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { storeFileName } from '../../../services/instance.ts';
 
@@ -14,5 +15,5 @@ export async function removeStoreFiles(directory: string, partitionId: Partition
   });
   const prefix = storeFileName(partitionId);
   for (const name of names.filter((each) => each.startsWith(prefix)))
-    await rm(join(directory, name), { force: true });
+    await removePath(join(directory, name));
 }
