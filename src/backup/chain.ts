@@ -26,6 +26,7 @@ import {
   layoutName,
   recordCodec,
   recordName,
+  runtimePart,
   type Span,
   type Tail,
 } from './format.ts';
@@ -144,7 +145,9 @@ export async function loadChain(
     head: record && { ...record, logs: [], bases, nextPartitionId: map?.nextPartitionId ?? 0 },
     map,
     bases: new Map(bases.map((base) => [base.partitionId, base])),
-    layoutName: layout && record?.layout,
+    // Under another runtime, the layout is stored again with a name that tells so.
+    layoutName:
+      layout && record?.layout.includes(runtimePart(origin.runtime)) ? record.layout : undefined,
     tails: new Map(layout && tails.map((tail) => [tail.partitionId, tail])),
     brokenPartitions: new Set(bases.filter(isBroken).map(({ partitionId }) => partitionId)),
     awaitedUploads: new Set(),
@@ -197,7 +200,11 @@ export async function tryAppend(
   assert(sequence === nextSequence(chain), 'no record was written since the draft began');
   const bases = [...chain.bases.values()].sort((a, b) => a.partitionId - b.partitionId);
   if (chain.layoutName === undefined) {
-    const name = layoutName(sequence, head?.layout, origin.uniqueSuffix());
+    const name = layoutName(
+      sequence,
+      head?.layout,
+      runtimePart(origin.runtime) + origin.uniqueSuffix(),
+    );
     const layout = { map, system: origin.systemPosition(), bases };
     if (!(await putObject(objects, name, layoutCodec, layout))) return false;
     chain.layoutName = name;

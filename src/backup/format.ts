@@ -12,6 +12,7 @@ import { partitionCountMax } from '../cluster/hash-ranges.ts';
 import { mapCodec } from '../cluster/map-format.ts';
 import type { PartitionMap } from '../cluster/partition-map.ts';
 import type { Timestamp } from '../ports/clock.ts';
+import { runtimeSlug } from '../ports/runtime.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { LogIndex, Term } from '../raft/types.ts';
 
@@ -214,6 +215,8 @@ export const pieceCodec: Codec<Piece> = record<Piece>({ pieceCount: whole, bytes
 export const recordsPrefix = 'records/';
 export const statesPrefix = 'states/';
 const sequenceMax = 999_999_999_999;
+/** Keeps a name within the 200 characters that every store accepts. */
+const runtimeCharsMax = 100;
 
 /** The number counts down, so that a listing begins with the newest record. */
 export function recordName(sequence: number): string {
@@ -242,6 +245,20 @@ export function layoutName(sequence: number, previous: string | undefined, uniqu
 export function previousLayoutSequence(name: string): number | undefined {
   const [, digits] = /^states\/\d{12}-layout-after-(\d{1,12})-/.exec(name) ?? [];
   return digits === undefined ? undefined : Number(digits);
+}
+
+/**
+ * The part of the name of a layout or base that tells the shipper's runtime. It is not in the
+ * content, because earlier releases could not read that.
+ */
+export function runtimePart(runtime: string | undefined): string {
+  return runtime === undefined ? '' : `on-${runtimeSlug(runtime).slice(0, runtimeCharsMax)}-by-`;
+}
+
+/** The runtime in the name of a layout or base; undefined if an earlier release has named it. */
+export function runtimeIn(name: string): string | undefined {
+  const [, slug] = /-on-(.+)-by-/.exec(name) ?? [];
+  return slug?.replaceAll(/(?<=\d)-(?=\d)/g, '.').replaceAll('-', ' ');
 }
 
 export function pieceName({ name }: Pick<Base, 'name'>, at: number): string {

@@ -46,6 +46,8 @@ export interface Origin {
   readonly clock: Clock;
   readonly observe: Observer;
   readonly clusterId: string;
+  /** The name of this node's runtime, if it is to be recorded. */
+  readonly runtime?: string | undefined;
   /** What the nodes store about the backup on their own disks. */
   readonly localState: Memory;
   /** A suffix for a name, different at every call. It also identifies the node's data directory. */

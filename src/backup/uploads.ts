@@ -4,7 +4,7 @@
 
 import { type ConcurrencyLimit, concurrencyLimit } from '../base/concurrency-limit.ts';
 import type { PartitionId } from '../ports/wal.ts';
-import { type Base, type Piece, pieceCodec, pieceName, stateName } from './format.ts';
+import { type Base, type Piece, pieceCodec, pieceName, runtimePart, stateName } from './format.ts';
 import { damagedObject, getObject, type Objects, putObject, unlessDamaged } from './objects.ts';
 import type { HeldBase, Origin, WantedBase } from './origin.ts';
 
@@ -84,7 +84,10 @@ export function findOrBeginUpload(uploads: Uploads, wanted: WantedUpload): Uploa
     if (copy === undefined) return;
     if (copy.index < index) uploads.unreachedIndexes.set(partitionId, index);
     const { chunks: _, release, ...metadata } = copy;
-    const name = stateName(wanted.sequence, `p${partitionId}-${origin.uniqueSuffix()}`);
+    const name = stateName(
+      wanted.sequence,
+      `p${partitionId}-${runtimePart(origin.runtime)}${origin.uniqueSuffix()}`,
+    );
     const sizes = { pieceCount: 0, byteLength: 0 };
     const base = { ...metadata, partitionId, rangeVersion, name, ...sizes };
     upload.base = base;

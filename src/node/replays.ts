@@ -1,5 +1,5 @@
-// Avoids replaying the log at a restart. The node may restart under another runtime (a version of
-// Node.js or SQLite), which may compute another state from the same commands. So a node that shuts
+// Avoids replaying the log at a restart. The node may restart under another runtime (see
+// `ports/runtime.ts`), which may compute another state from the same commands. So a node that shuts
 // down gracefully takes snapshots of its typed state machines (`storeMachines`). If a start must
 // replay commands all the same, and the runtime has changed, it logs a warning (`restoreMachines`).
 // Untyped machines can tell a replay from a restore and may rely on that, so they are always
@@ -9,11 +9,11 @@
 // checkpoint, and the outcomes, a list of which recent commands the machine refused, which change
 // feeds need. Both are saved beside each snapshot, in a `StopNote`.
 
-import process from 'node:process';
-import { utf8Bytes, utf8Text } from '../base/bytes.ts';
+import { utf8Bytes } from '../base/bytes.ts';
 import { type Codec, decode, encode, flag, list, record, text, whole } from '../base/codec.ts';
 import { isKommanderError } from '../base/errors.ts';
 import { partitionIdMax } from '../cluster/hash-ranges.ts';
+import { runtimeSlug } from '../ports/runtime.ts';
 import type { LogIndex } from '../raft/types.ts';
 import { type Outcomes, refusedCountMin } from '../services/commands/recent-outcomes.ts';
 import type { Instance } from '../services/instance.ts';
@@ -29,7 +29,13 @@ import {
   storeMetaLazily,
   takeWantedSkip,
 } from './replica/index.ts';
-import { decodeMetadata, type EventHub, metaKeys } from './shared/index.ts';
+import {
+  decodeMetadata,
+  type EventHub,
+  metaKeys,
+  type NodeSettings,
+  storedRuntime,
+} from './shared/index.ts';
 
 /** The snapshots that a stopping node takes at a time. */
 const snapshotsAtOnce = 4;
@@ -75,7 +81,8 @@ export const stopNotesCodec: Codec<readonly StopNote[]> = list(
 
 export interface Replays {
   /**
-   * The runtime of the last start; undefined for a new store, and for one of an earlier release.
+   * The runtime of the last start, or of the cluster from which the store was restored. Undefined
+   * for a new store, and for one of an earlier release.
    */
   readonly lastRuntime: string | undefined;
   /** By the names of their snapshots. */
@@ -89,9 +96,9 @@ interface ReplayContext {
 
 /** @throws WAL_CORRUPT */
 export function storedReplays(meta: ReadonlyMap<string, Uint8Array>): Replays {
-  const [runtime, notes] = [meta.get(metaKeys.runtime), meta.get(metaKeys.stopNotes)];
+  const notes = meta.get(metaKeys.stopNotes);
   return decodeMetadata('the notes of the last run', () => ({
-    lastRuntime: runtime && utf8Text(runtime).trimEnd(),
+    lastRuntime: storedRuntime(meta),
     stopNotes: new Map(
       notes && decode(stopNotesCodec, notes).map((each) => [each.snapshotName, each]),
     ),
@@ -102,18 +109,20 @@ export function storedReplays(meta: ReadonlyMap<string, Uint8Array>): Replays {
  * The metadata for the first write of a start. A stored runtime is not replaced here, but only
  * after `restoreMachines` has logged the change.
  */
-export function runtimeMetadata({ lastRuntime }: Replays): [string, Uint8Array][] {
-  return lastRuntime === undefined ? [[metaKeys.runtime, runtimeBytes()]] : [];
+export function runtimeMetadata(
+  { lastRuntime }: Replays,
+  settings: NodeSettings,
+): [string, Uint8Array][] {
+  return lastRuntime === undefined ? runtimeRecords(settings) : [];
 }
 
-function runtimeName(): string {
-  const { node, bun, deno, sqlite } = process.versions;
-  const engine = bun ? `Bun ${bun}` : deno ? `Deno ${deno}` : `Node.js ${node}`;
-  return `${engine}${sqlite ? ` with SQLite ${sqlite}` : ''} on ${process.platform} ${process.arch}`;
-}
-
-function runtimeBytes(): Uint8Array {
-  return utf8Bytes(runtimeName().padEnd(runtimeChars));
+function runtimeRecords({ runtime, recordedRuntime }: NodeSettings): [string, Uint8Array][] {
+  const records: [string, Uint8Array][] = [
+    [metaKeys.runtime, utf8Bytes(runtime.shortName.padEnd(runtimeChars))],
+  ];
+  if (recordedRuntime !== undefined)
+    records.push([metaKeys.fullRuntime, utf8Bytes(recordedRuntime)]);
+  return records;
 }
 
 /** Brings the state machines of a starting node up to date. @throws as `restoreAll` */
@@ -131,22 +140,32 @@ export async function restoreMachines({ replicas, replays }: ReplayContext): Pro
       refused: [...note.outcomes.refused],
     });
   });
-  const { lastRuntime: before = runtimeName() } = replays;
-  if (before === runtimeName()) return;
+  const { runtime, recordedRuntime = runtime.shortName } = replicas.settings;
+  const { lastRuntime: before = recordedRuntime } = replays;
+  if (before === recordedRuntime) return;
+  if (![runtime.name, runtime.shortName].map(runtimeSlug).includes(runtimeSlug(before)))
+    reportOtherRuntime(replicas, before, restoredIndexes);
+  for (const [key, bytes] of runtimeRecords(replicas.settings)) storeMeta(replicas, key, bytes);
+}
+
+function reportOtherRuntime(
+  replicas: Replicas,
+  before: string,
+  restoredIndexes: ReadonlyMap<Partition, LogIndex>,
+): void {
   const partitionIds = [...restoredIndexes].flatMap(([partition, index]) =>
     isReplayed(partition, index) ? partition.id : [],
   );
-  const fields = { before, now: runtimeName() };
+  const fields = { before, now: replicas.settings.runtime.name };
   if (partitionIds.length === 0)
     replicas.observe({ level: 'info', name: 'runtime-changed', fields });
   else {
     const advice =
-      'this runtime may compute other numbers and strings from the same commands. Compare the replicas with verify(), or start the former runtime again and take a checkpoint there';
+      'this runtime may compute other numbers and strings from the same commands. Compare the replicas with verify(), or start the former runtime again and take a checkpoint there. After a restore, all replicas are alike, so restore under the former runtime instead';
     const replayed = { partitionIds: partitionIds.slice(0, namedMax), count: partitionIds.length };
     const name = 'replayed-under-other-runtime';
     replicas.observe({ level: 'warn', name, fields: { ...fields, ...replayed, advice } });
   }
-  storeMeta(replicas, metaKeys.runtime, runtimeBytes());
 }
 
 /**

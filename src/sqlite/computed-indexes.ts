@@ -1,7 +1,8 @@
 // An index stores what SQLite has computed from a row, and another version of SQLite may compute
 // something else: from 3.53 on, a fraction becomes a text of 17 digits instead of 15. That version
 // would not find the row in the index, and report the file as damaged. So such indexes are built
-// again when another version opens the file (`own-tables.ts`).
+// again when another version opens the file (`own-tables.ts`). The same goes for another platform,
+// if the schema has a function that the C library computes.
 
 import process from 'node:process';
 import { UntypedKommanderError } from '../base/errors.ts';
@@ -24,6 +25,15 @@ export function computedIndexes({ raw }: Connection): string[] {
     .prepare(sql)
     .all()
     .map(({ name }) => name as string);
+}
+
+/** Whether a table or index may call a mathematical function that C libraries round differently. */
+export function usesCLibrary({ raw }: Connection): boolean {
+  const call = /\b(?:a?(?:sin|cos|tan)h?|atan2|exp|ln|log(?:2|10)?|pow(?:er)?)\W*\(/i;
+  return raw
+    .prepare("SELECT sql FROM main.sqlite_schema WHERE type IN ('table', 'index')")
+    .all()
+    .some(({ sql }) => call.test(String(sql)));
 }
 
 /** @throws APPLY_FAILED the rows do not fit the index in this version; and errors of the disk */

@@ -11,11 +11,12 @@
 import { MalformedBytesError, utf8Bytes } from '../base/bytes.ts';
 import { block, decode, encode, list, record, whole } from '../base/codec.ts';
 import { UntypedKommanderError } from '../base/errors.ts';
+import { platformName } from '../ports/runtime.ts';
 import type { LogIndex, Term } from '../raft/types.ts';
 import { jsonIn } from '../services/data/json-codec.ts';
 import { checkedHeader, firstHeader, type Header } from '../services/service/header.ts';
 import type { Timer, TimerTable } from '../services/service/store.ts';
-import { computedIndexes, rebuildIndex, sqliteVersion } from './computed-indexes.ts';
+import { computedIndexes, rebuildIndex, sqliteVersion, usesCLibrary } from './computed-indexes.ts';
 import type { Connection } from './connection.ts';
 import { SqliteJournal } from './journal-table.ts';
 import type { Table } from './schema.ts';
@@ -43,10 +44,10 @@ export interface Summary {
   /** What a statement may hold in the commands of this term (`statement-memory.ts`). */
   statementLimit?: { readonly term: Term; readonly bytes: number } | undefined;
   /**
-   * The version of SQLite that has written the database, up to this entry. Earlier releases keep
-   * the field unchanged, so it counts only if it has the summary's own `index`.
+   * The version of SQLite that has written the database up to this entry, and where it ran. Earlier
+   * releases keep the field unchanged, so it counts only if it has the summary's own `index`.
    */
-  writer?: { readonly sqlite: string; readonly index: LogIndex };
+  writer?: { readonly sqlite: string; readonly platform?: string; readonly index: LogIndex };
 }
 
 interface StoredResult {
@@ -96,7 +97,8 @@ export function timerRow(timer: Timer): (string | number)[] {
 
 /** The value for `ownStatements.saveSummary`. */
 export function summaryText(summary: Summary): string {
-  return JSON.stringify({ ...summary, writer: { sqlite: sqliteVersion, index: summary.index } });
+  const writer = { sqlite: sqliteVersion, platform: platformName(), index: summary.index };
+  return JSON.stringify({ ...summary, writer });
 }
 
 /** The timers that a version upgrade holds in memory at a time. */
@@ -129,7 +131,8 @@ export class OwnTables {
     this.timers = this.#timerTable();
     this.journal = new SqliteJournal(connection, this.summary);
     const { writer, index } = this.summary;
-    if (writer?.sqlite === sqliteVersion && writer.index === index) return;
+    const isOwnVersion = writer?.sqlite === sqliteVersion && writer.index === index;
+    if (isOwnVersion && (writer.platform === platformName() || !usesCLibrary(connection))) return;
     // Every save names this SQLite as the writer, so the indexes must be its own before the first.
     const staleIndexes = computedIndexes(connection);
     if (!isEmpty && staleIndexes.length === 0) return;

@@ -21,6 +21,7 @@ import {
   pieceName,
   type RecordedCut,
   recordName,
+  runtimeIn,
   type Span,
 } from '../../backup/format.ts';
 import { damagedObject, getObject, type Objects } from '../../backup/objects.ts';
@@ -115,10 +116,14 @@ export function sourceOfLayout(
   const sizes = [...layout.bases.map(sizeOf), ...record.tails.map((tail) => tail.byteLength)];
   // One byte more, so that an empty backup causes no division by zero.
   const shareOfByte = 1 / sizes.reduce((a, b) => a + b, 1);
+  // The names tell the runtimes at the beginning of each tail, and at the end of all.
+  const names = copies.flatMap(({ base, copy }) => (copy.index > copy.baseIndex ? base.name : []));
+  const runtimes = new Set([...names, record.layout].flatMap((name) => runtimeIn(name) ?? []));
   return {
     cutId: cutOrigin(record.clusterId, record.sequence, cut.timestamp),
     timestamp: layout.bases.reduce((max, base) => Math.max(max, base.timestamp), cut.timestamp),
     map: layout.map,
+    runtime: runtimes.size > 0 ? [...runtimes].join(' and ') : undefined,
     copies: [systemCopy(layout), ...copies.map(({ copy }) => copy)],
     async *contents() {
       let share = 0;

@@ -124,7 +124,8 @@ export async function fillStore(source: RestoreSource, member: NewMember): Promi
   try {
     if (contents.partitions.length > 0 || contents.meta.size > 0)
       throw invalidOption('wal', 'already contains data of a node; restore into an empty store');
-    const meta = new Map([[metaKeys.restoring, utf8Bytes(origin)]]);
+    const meta = new Map<string, Uint8Array>([[metaKeys.restoring, utf8Bytes(origin)]]);
+    if (source.runtime !== undefined) meta.set(metaKeys.fullRuntime, utf8Bytes(source.runtime));
     await wal.write({ writes: [], meta, sync: true });
     const voters = system.members.map(({ replicaId }) => replicaId);
     const target = { wal, confState: { ...emptyConfState, voters }, gapEnd, isReadOnly };

@@ -33,7 +33,7 @@ export interface SingleBackup {
 
 /** @throws BACKUP_CORRUPT */
 export async function singleSource(backup: SingleBackup): Promise<RestoreSource> {
-  const { partitions, timestamp } = backup.manifest;
+  const { partitions, timestamp, runtime } = backup.manifest;
   const map = await mapIn(backup);
   if (partitionIdsOf(map).join() !== partitions.map(({ partition }) => partition).join())
     throw corruptBackup('the partitions in its manifest and in its partition map differ');
@@ -42,6 +42,7 @@ export async function singleSource(backup: SingleBackup): Promise<RestoreSource>
     cutId: backup.manifestHash,
     timestamp: partitions.reduce((last, each) => Math.max(last, each.timestamp), timestamp),
     map,
+    runtime,
     copies: files.map(({ copy }) => copy),
     async *contents() {
       for (const { file, copy } of files.slice(1)) yield* contentsOf(backup, file, copy);

@@ -50,6 +50,8 @@ export interface RestoreSource {
   readonly cutId: string;
   readonly timestamp: Timestamp;
   readonly map: PartitionMap;
+  /** The runtimes under which its entries were applied, in words, if the backup tells. */
+  readonly runtime?: string | undefined;
   /** By ascending partition id. Partition 0 comes first; only its log position is used. */
   readonly copies: readonly SourceCopy[];
   /** The contents of all partitions but 0. @throws BACKUP_CORRUPT */

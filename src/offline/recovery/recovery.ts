@@ -128,6 +128,11 @@ export async function prepareRecovery(
         yield { kind: 'metadata', name: metaKeys.spaces, value: encodeSpaces(spaces) };
       yield { kind: 'metadata', name: metaKeys.nodeId, value: utf8Bytes(member.nodeId) };
       yield { kind: 'metadata', name: metaKeys.clockFloor, value: encodeNumber(contents.clock) };
+      const runtimes = [...new Set(survivors.flatMap(({ runtime }) => runtime ?? []))].join(
+        ' and ',
+      );
+      if (runtimes !== '')
+        yield { kind: 'metadata', name: metaKeys.fullRuntime, value: utf8Bytes(runtimes) };
     },
   };
 }

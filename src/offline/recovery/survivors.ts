@@ -15,7 +15,7 @@ import {
   storedMap,
   storedRoster,
 } from '../../node/shared/formats/genesis-record.ts';
-import { metaKeys } from '../../node/shared/formats/meta.ts';
+import { metaKeys, storedRuntime } from '../../node/shared/formats/meta.ts';
 import {
   machinePart,
   type NamedSnapshot,
@@ -49,6 +49,8 @@ interface Identity extends Admission {
   readonly nodeId: NodeId;
   readonly incarnation: number;
   readonly clockFloor: Timestamp;
+  /** The runtime of its last start; undefined up to release 0.7.0. */
+  readonly runtime: string | undefined;
   /**
    * What the node would announce at its next start, and what it last heard from each peer.
    * Comparing them reveals an outdated copy of a directory (`isOlderCopy`).
@@ -154,7 +156,9 @@ function identityIn({ path }: OldStore, meta: ReadonlyMap<string, Uint8Array>): 
     syncedAt: 0,
   });
   const peerStarts = storedStarts(meta);
-  return { ...admission, start, peerStarts, nodeId, incarnation, clockFloor, genesis, roster, map };
+  const runtime = meta.has(metaKeys.fullRuntime) ? storedRuntime(meta) : undefined;
+  const lastRun = { incarnation, clockFloor, runtime };
+  return { ...admission, ...lastRun, start, peerStarts, nodeId, genesis, roster, map };
 }
 
 async function isIntact(store: OldStore, snapshot: NamedSnapshot | undefined): Promise<boolean> {

@@ -7,6 +7,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { dirname, join } from 'node:path';
 import { KommanderError } from '../../base/errors.ts';
+import { glibcVersion as ownGlibcVersion } from '../../ports/runtime.ts';
 
 /**
  * The name has no literal type: the package has no types, and programs that compile against ours
@@ -124,25 +125,10 @@ export function thisMachine(): Machine {
   cachedMachine ??= {
     platform,
     architecture,
-    glibcVersion: isLinux ? glibcVersion() : undefined,
+    glibcVersion: isLinux ? ownGlibcVersion() : undefined,
     cpuFeatures: isLinux ? cpuFeatures() : undefined,
   };
   return { ...cachedMachine, packageBuild: packageBuild() };
-}
-
-function glibcVersion(): string | undefined {
-  const report: typeof process.report & { excludeNetwork?: boolean } = process.report;
-  // Without this, the report does a reverse DNS look-up for every open connection.
-  const { excludeNetwork = false } = report;
-  report.excludeNetwork = true;
-  try {
-    const found = report.getReport() as {
-      readonly header?: { readonly glibcVersionRuntime?: string };
-    };
-    return found.header?.glibcVersionRuntime;
-  } finally {
-    report.excludeNetwork = excludeNetwork;
-  }
 }
 
 function cpuFeatures(): ReadonlySet<string> | undefined {

@@ -106,6 +106,8 @@ export interface Facts {
   readonly incidents?: readonly IncidentReport[];
   /** The members that would form a cluster by themselves on an empty directory. */
   readonly loneFounders?: readonly NodeId[];
+  /** The runtimes of the nodes, if the peers were asked and any replicas differ. */
+  readonly runtimes?: ReadonlyMap<NodeId, string>;
   readonly members?:
     | undefined
     | {

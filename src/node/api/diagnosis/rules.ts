@@ -25,6 +25,7 @@ import {
 } from './machine-rules.ts';
 import { failureFinding, nodeFindings, removalFinding } from './node-rules.ts';
 import { partitionFindings } from './partition-rules.ts';
+import { withRuntimes } from './runtime-rules.ts';
 import { serviceFindings } from './service-rules.ts';
 import { differingOptionFindings, withStandbyAdvice } from './standby-rules.ts';
 import { stateFindings } from './state-rules.ts';
@@ -70,7 +71,7 @@ export function uncappedFindingsOf(facts: Facts): Finding[] {
       ...stateFindings(facts),
       ...storeFindings(facts),
       ...reports.flatMap(stuckFindings),
-    ].map((finding) => withMachines(facts.machines?.map, finding)),
+    ].map((finding) => withMachines(facts.machines?.map, withRuntimes(facts, finding))),
     ...serviceFindings(facts),
     ...incidentFindings(facts),
     ...unplacedFindings(facts),

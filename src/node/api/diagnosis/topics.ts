@@ -31,6 +31,7 @@ import { founderTopic } from './founder-rules.ts';
 import { incidentsTopic } from './incidents.ts';
 import { nodeReport } from './node-report.ts';
 import { isRemarkable, replicaReport } from './replica-report.ts';
+import { runtimeTopic } from './runtime-rules.ts';
 import { servicesTopic } from './service-report.ts';
 import { stateTopic, thousandths } from './state-report.ts';
 
@@ -162,6 +163,7 @@ export const diagnosisTopics: readonly Topic<unknown, unknown, Api>[] = [
   certificatesTopic,
   chainTopic,
   founderTopic,
+  runtimeTopic,
 ];
 
 export function replicaReports(

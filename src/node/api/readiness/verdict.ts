@@ -77,7 +77,7 @@ export function unreadyReasons(api: Api): string[] {
  * The answer of gRPC's health service. The rule is that of `/readyz`, except that this does not
  * wait for a cluster's first elections, nor turn clients away for lack of a quorum. A partition
  * that has stopped because the node lacks its machine does not count either: a deployment may drop
- * a machine on purpose, and must be able to continue.
+ * a machine on purpose, and must be able to continue. It does count if its data is missing too.
  */
 export function isServing(api: Api): boolean {
   const { node, readiness, replicas } = api;
@@ -93,7 +93,8 @@ export function isServing(api: Api): boolean {
   if (awaitsPeers || owedPartitionIds(api).length > 0) return false;
   if (buildReasons(api).length > 0 || standbyProblem(api.control) !== undefined) return false;
   return [...replicas.partitions.values()].every((partition) => {
-    if (partition.stopError !== undefined) return lacksMachine(replicas, partition.id);
+    if (partition.stopError !== undefined)
+      return lacksMachine(replicas, partition.id) && !missedMachineOf(replicas, partition);
     if (partition.trouble?.kind === 'locked') return false;
     if (lacksVoters(replicas, partition)) return true;
     // Why the replica is catching up. `absent`: the node was running, and has missed entries.

@@ -74,7 +74,7 @@ export function absentMachines(replicas: Replicas): string[] {
 
 /** Whether the partition is that of one of the `absentMachines`. */
 export function isOfAbsentMachine(replicas: Replicas, partitionId: PartitionId): boolean {
-  const name = replicas.cluster.map.machines[spaceHere(replicas, partitionId) ?? -1];
+  const name = mappedMachineOf(replicas, partitionId);
   return name !== undefined && absentMachines(replicas).includes(name);
 }
 
@@ -84,7 +84,7 @@ export function isOfAbsentMachine(replicas: Replicas, partitionId: PartitionId):
  */
 export function missedMachineOf(replicas: Replicas, { id, raft }: Partition): string | undefined {
   if (raft.log.lastIndex > 0 || !isOfAbsentMachine(replicas, id)) return undefined;
-  const name = replicas.cluster.map.machines[spaceHere(replicas, id) ?? -1] ?? '';
+  const name = mappedMachineOf(replicas, id) ?? '';
   return replicas.images.missedNames?.includes(name) === false ? undefined : name;
 }
 
@@ -93,9 +93,9 @@ export function missedMachineOf(replicas: Replicas, { id, raft }: Partition): st
  * machine. The last node of a rollback, and the first that has the machine again, must not wait.
  */
 export function lacksVoters(replicas: Replicas, { id, raft }: Partition): boolean {
-  const { images, cluster, peers } = replicas;
+  const { images, peers } = replicas;
   if (images.ofPeers.size === 0 || raft.leader !== undefined) return false;
-  const name = cluster.map.machines[spaceHere(replicas, id) ?? -1] ?? '';
+  const name = mappedMachineOf(replicas, id) ?? '';
   if (![...images.ofPeers.values()].some((names) => names.includes(name))) return false;
   return !isQuorum(raft.confState, (voter) => {
     // The former replica of a readmitted member has no node.
@@ -164,6 +164,10 @@ export const imagesTopic: Topic<void, Told, Replicas> = {
     return { known, absentNames: absentMachines(replicas) };
   },
 };
+
+function mappedMachineOf(replicas: Replicas, partitionId: PartitionId): string | undefined {
+  return replicas.cluster.map.machines[spaceHere(replicas, partitionId) ?? -1];
+}
 
 function lackedMachines({ settings, cluster: { map } }: Replicas): string[] {
   return map.machines.flatMap((name, space) =>

@@ -85,6 +85,8 @@ export interface BackupManifest {
    * that was acknowledged before that write began. Absent if a member ran a release up to 0.3.0.
    */
   readonly consistent?: true;
+  /** The Node.js, processor and C library of that node. Absent up to release 0.7.0. */
+  readonly runtime?: string;
   /** In ascending order; the system partition, 0, comes first. */
   readonly partitions: readonly BackupPartition[];
 }
@@ -147,6 +149,7 @@ export function decodeManifest(bytes: Uint8Array): BackupManifest {
     nodeId: manifest.text('nodeId'),
     timestamp: manifest.number('timestamp'),
     ...(manifest.has('consistent') && { consistent: true }),
+    ...(manifest.has('runtime') && { runtime: manifest.text('runtime') }),
     partitions,
   };
 }

@@ -1,6 +1,6 @@
 // The node's metadata in the store (`meta`): keys and encodings.
 
-import { ByteReader, MalformedBytesError, writeUint53 } from '../../../base/bytes.ts';
+import { ByteReader, MalformedBytesError, utf8Text, writeUint53 } from '../../../base/bytes.ts';
 import { KommanderError } from '../../../base/errors.ts';
 import { readmissionAdvice } from '../../../base/wording.ts';
 
@@ -39,6 +39,8 @@ export const metaKeys = {
   ownStarts: 'own-starts',
   /** The runtime of the last start, as UTF-8 (`replays.ts`). */
   runtime: 'runtime',
+  /** The same with the C library, or the runtimes under which a restored log was applied. */
+  fullRuntime: 'full-runtime',
   /** Metadata of the snapshots taken at the last graceful shutdown (`replays.ts`). */
   stopNotes: 'stop-notes',
   /** Present once a log has been kept for a listener of `entryRestored`. */
@@ -134,4 +136,17 @@ export function checkRestored(meta: ReadonlyMap<string, Uint8Array>): void {
     'the restore of a backup into this store was interrupted; empty its directory, then restore again',
     { code: 'WAL_CORRUPT' },
   );
+}
+
+/**
+ * The runtime under which a store's log was last applied, if that is known.
+ *
+ * @throws WAL_CORRUPT
+ */
+export function storedRuntime(meta: ReadonlyMap<string, Uint8Array>): string | undefined {
+  const [short, full] = [meta.get(metaKeys.runtime), meta.get(metaKeys.fullRuntime)].map(
+    (bytes) => bytes && decodeMetadata('the runtime', () => utf8Text(bytes).trimEnd()),
+  );
+  // After a downgrade, only the short name is kept up to date.
+  return full?.startsWith(short ?? '') ? full : short;
 }

@@ -1,0 +1,59 @@
+// Names the runtime: all that decides what the same code computes from the same input. `Math.sin`
+// depends on the engine and the processor, and SQL's `sin` on the C library.
+
+import process from 'node:process';
+
+export interface Runtime {
+  /** Such as `Node.js 24.1.0 with SQLite 3.50.0 on linux x64 with glibc 2.36`. */
+  readonly name: string;
+  /** The name without the C library, as releases up to 0.7.0 store and compare it. */
+  readonly shortName: string;
+}
+
+let glibc: { readonly version: string | undefined } | undefined;
+
+/** The runtime of this process. */
+export function currentRuntime(): Runtime {
+  const { node, bun, deno, sqlite } = process.versions;
+  const engine = bun ? `Bun ${bun}` : deno ? `Deno ${deno}` : `Node.js ${node}`;
+  const engines = sqlite ? `${engine} with SQLite ${sqlite}` : engine;
+  return {
+    name: `${engines} on ${platformName()}`,
+    shortName: `${engines} on ${process.platform} ${process.arch}`,
+  };
+}
+
+/** The operating system, the processor and, on Linux, where it is a choice, the C library. */
+export function platformName(): string {
+  const { platform, arch } = process;
+  if (platform !== 'linux') return `${platform} ${arch}`;
+  const version = glibcVersion();
+  return `linux ${arch} with ${version === undefined ? 'musl' : `glibc ${version}`}`;
+}
+
+/** The name of a runtime in the characters that the objects of a backup may have in theirs. */
+export function runtimeSlug(name: string): string {
+  const words = name.toLowerCase().match(/[a-z\d]+/g) ?? [];
+  return words.filter((word) => !['js', 'with', 'on'].includes(word)).join('-');
+}
+
+/** The version of glibc in this process; undefined with another C library. */
+export function glibcVersion(): string | undefined {
+  glibc ??= { version: reportedGlibc() };
+  return glibc.version;
+}
+
+function reportedGlibc(): string | undefined {
+  const report: typeof process.report & { excludeNetwork?: boolean } = process.report;
+  // Without this, the report does a reverse DNS look-up for every open connection.
+  const { excludeNetwork = false } = report;
+  report.excludeNetwork = true;
+  try {
+    const found = report.getReport() as {
+      readonly header?: { readonly glibcVersionRuntime?: string };
+    };
+    return found.header?.glibcVersionRuntime;
+  } finally {
+    report.excludeNetwork = excludeNetwork;
+  }
+}
