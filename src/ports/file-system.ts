@@ -17,7 +17,7 @@ const retryMs = 50;
 const refusalCodes = ['EPERM', 'EACCES', 'EBUSY'];
 /** A removed file stays in its directory until its last handle is closed. */
 const removalCodes = [...refusalCodes, 'ENOTEMPTY'];
-/** How Windows says that it does not sync a directory: on a network share, or one of other users. */
+/** How Windows says that it does not sync a directory: one on a network share, or of others. */
 const unsyncableCodes = ['EPERM', 'EACCES', 'EBUSY', 'EISDIR', 'EINVAL', 'ENOTSUP'];
 
 interface RemoveOptions {

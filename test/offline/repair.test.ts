@@ -3,10 +3,13 @@
 // nothing.
 
 import assert from 'node:assert/strict';
-import { cp, mkdtemp, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { execFile } from 'node:child_process';
+import fs from 'node:fs';
+import { cp, mkdir, readdir, readFile, rename, writeFile } from 'node:fs/promises';
+import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { promisify } from 'node:util';
 import { isKommanderError } from '../../src/base/errors.ts';
 import { httpPeers, logReader, parsePeerUrls } from '../../src/cli/remote/log-peers.ts';
 import { firstRangeState } from '../../src/node/replica/state/ranges.ts';
@@ -17,7 +20,6 @@ import { repairStore } from '../../src/offline/repair/repair.ts';
 import { openClosedStore } from '../../src/offline/stores/engines.ts';
 import { decodeRun, encodeRuns, readRunHeader } from '../../src/ports/run.ts';
 import { type Entry, emptyConfState } from '../../src/raft/types.ts';
-import { openServer, type Server } from '../../src/server/serve/serve.ts';
 import { entryText } from '../../src/testing/contracts/wal/model.ts';
 import type { StoreItem } from '../../src/wal/closed/store-reader.ts';
 import {
@@ -29,8 +31,9 @@ import { runKey } from '../../src/wal/rocksdb/keys.ts';
 import { segmentNumberOf } from '../../src/wal/segment/names.ts';
 import { StreamKind, tryReadRecord } from '../../src/wal/segment/record.ts';
 import { fakeService, openFakeApi } from '../server/fake-node.ts';
-import { eventually, isReady, serveOptions, statusOf } from '../server/support.ts';
-import { freePorts } from '../support/ports.ts';
+import { eventually, isReady } from '../server/support.ts';
+import { imitatesWindows, likeWindows } from '../support/like-windows.ts';
+import { pretending } from '../support/other-platform.ts';
 import { flipBlob, tamper as tamperRows } from '../support/sqlite-files.ts';
 import { serving, standIn } from '../support/stand-in-peer.ts';
 import {
@@ -41,113 +44,7 @@ import {
   flipped,
   tamper,
 } from '../support/stored-directory.ts';
-
-const nodeIds = ['a', 'b', 'c'] as const;
-type NodeName = (typeof nodeIds)[number];
-
-interface Cluster {
-  readonly path: (nodeId: NodeName) => string;
-  readonly url: (nodeId: NodeName) => string;
-  open(nodeId: NodeName): Promise<void>;
-  close(nodeId: NodeName): Promise<void>;
-  /** Writes keys `prefix-0 …` and waits until all running nodes have applied them. */
-  write(prefix: string, count: number): Promise<void>;
-  makeLeader(nodeId: NodeName, partitionId: number): Promise<void>;
-  /** All keys and values that a node has applied. */
-  contents(nodeId: NodeName): Promise<ReadonlyMap<string, string>>;
-}
-
-async function openCluster(
-  t: TestContext,
-  partitions = 2,
-  wal: 'rocksdb' | 'segment' | 'sqlite' = 'rocksdb',
-): Promise<Cluster> {
-  const directory = await mkdtemp(join(tmpdir(), 'kommander-repair-'));
-  const ports = await freePorts(nodeIds.length);
-  const members = Object.fromEntries(nodeIds.map((id, at) => [id, `127.0.0.1:${ports[at]}`]));
-  const servers = new Map<NodeName, Server>();
-  t.after(async () => {
-    await Promise.all([...servers.values()].map((server) => server.close()));
-    await rm(directory, { recursive: true, force: true });
-  });
-  const path = (nodeId: NodeName): string => join(directory, nodeId);
-  const url = (nodeId: NodeName): string => `http://${servers.get(nodeId)?.http}`;
-  const running = (): NodeName[] => [...servers.keys()];
-
-  async function positions(nodeId: NodeName): Promise<string> {
-    const status = await statusOf(url(nodeId));
-    return JSON.stringify(
-      status?.partitions.map(({ lastApplied, lastIndex }) => [lastApplied, lastIndex]),
-    );
-  }
-
-  async function settled(): Promise<void> {
-    await eventually('all nodes have applied the same', async () => {
-      const all = await Promise.all(running().map(positions));
-      return new Set(all).size === 1;
-    });
-  }
-
-  const cluster: Cluster = {
-    path,
-    url,
-    async open(nodeId) {
-      const options = serveOptions(nodeId, members, {
-        wal,
-        data: path(nodeId),
-        partitions,
-      });
-      servers.set(nodeId, await openServer(options, () => {}));
-    },
-    async close(nodeId) {
-      await servers.get(nodeId)?.close();
-      servers.delete(nodeId);
-    },
-    async write(prefix, count) {
-      for (let at = 0; at < count; at++) {
-        const [node = 'a'] = running();
-        const key = `${prefix}-${at}`;
-        const request = { method: 'PUT', body: `v ${key}` };
-        // On a busy machine a leader may change meanwhile.
-        await eventually(`${key} is written`, async () => {
-          const answer = await fetch(`${url(node)}/v1/kv/${key}`, request);
-          const text = await answer.text();
-          assert.ok(answer.ok || /"retryable":true/.test(text), text);
-          return answer.ok;
-        });
-      }
-      await settled();
-    },
-    async makeLeader(nodeId, partitionId) {
-      await eventually(`${nodeId} leads partition ${partitionId}`, async () => {
-        const status = await statusOf(url(nodeId));
-        const partition = status?.partitions.find((each) => each.partition === partitionId);
-        if (partition?.leader === nodeId) return true;
-        const body = JSON.stringify({ to: nodeId });
-        await fetch(`${url(nodeId)}/v1/partitions/${partitionId}/transfer`, {
-          method: 'POST',
-          body,
-        });
-        return false;
-      });
-      await settled();
-    },
-    async contents(nodeId) {
-      await settled();
-      const listed = await fetch(`${url(nodeId)}/v1/kv?limit=10000`);
-      const { keys } = (await listed.json()) as { keys: { key: string }[] };
-      const values = new Map<string, string>();
-      for (const { key } of keys) {
-        const value = await fetch(`${url(nodeId)}/v1/kv/${key}?consistency=local`);
-        values.set(key, await value.text());
-      }
-      return values;
-    },
-  };
-  await Promise.all(nodeIds.map((nodeId) => cluster.open(nodeId)));
-  for (const nodeId of nodeIds) await eventually('it is ready', () => isReady(url(nodeId)));
-  return cluster;
-}
+import { openCluster } from './server-cluster.ts';
 
 async function survey(path: string): Promise<StoreSurvey> {
   const store = await openClosedStore(path);
@@ -562,3 +459,41 @@ test('peers are given as URLs', () => {
       (error) => isKommanderError(error, 'INVALID_OPTION'),
     );
 });
+
+test(
+  'on Windows a store with databases is repaired and converted, unless a node opens it meanwhile (slow)',
+  imitatesWindows,
+  async (t) => {
+    const cluster = await openCluster(t, 1, 'segment');
+    await cluster.write('one', 20);
+    await cluster.close('c');
+    const path = cluster.path('c');
+    await mkdir(join(path, 'state'), { recursive: true });
+    await writeFile(join(path, 'state', 'database'), 'rows');
+    await flipPayload(path, 1, (await runsOf(path, 1)).at(4) ?? 0);
+
+    // A node that has the store open makes Windows refuse the rename, and stamps the lock file.
+    const renaming = t.mock.method(fs, 'renameSync');
+    renaming.mock.mockImplementationOnce(() => {
+      fs.utimesSync(join(path, 'LOCK'), 1, 1);
+      throw Object.assign(new Error('open'), { code: 'EPERM' });
+    });
+    syncBuiltinESMExports();
+    const repair = () => repairStore(path, httpPeers([cluster.url('a')], {}), () => {});
+    const refused = pretending('platform', 'win32', repair).finally(() => {
+      renaming.mock.restore();
+      syncBuiltinESMExports();
+    });
+    await assert.rejects(refused, { code: 'WAL_LOCKED' });
+
+    const main = join(import.meta.dirname, '../../src/server/main.ts');
+    const wal = (...words: string[]) =>
+      promisify(execFile)(process.execPath, [main, 'wal', ...words], {
+        env: { ...process.env, ...likeWindows },
+      });
+    await wal('repair', path, '--from', cluster.url('a'));
+    await wal('convert', path, `${path}-2`, '--engine', 'sqlite');
+    assert.deepEqual((await survey(`${path}-2`)).damages, []);
+    assert.equal(await readFile(join(`${path}-2`, 'state', 'database'), 'utf8'), 'rows');
+  },
+);

@@ -254,6 +254,7 @@ test('the server uses the library through its public entries and src/offline alo
   assert.deepEqual(reachable, [
     'src/net/index.ts',
     'src/offline/index.ts',
+    'src/ports/file-system.ts',
     'src/supervisor/index.ts',
     'src/time/system-clock.ts',
   ]);

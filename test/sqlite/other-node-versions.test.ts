@@ -63,6 +63,7 @@ async function foreignDatabase(t: TestContext, schema: string, writer: string, r
   raw.function('trim', { deterministic: true, varargs: true }, () =>
     rows === '(1)' ? '' : String(++callCount),
   );
+  raw.function('sin', { deterministic: true, varargs: true }, () => 0);
   raw.exec(
     `INSERT INTO t VALUES ${rows}; UPDATE _kommander_summary SET json = ${writer} WHERE id = 1`,
   );
@@ -104,6 +105,19 @@ for (const [what, schema] of Object.entries(schemas))
     });
 
 const expression = schemas['an expression'];
+
+test('another platform builds only those indexes again that may depend on its C library', async (t) => {
+  const verdictOf = async (schema: string, writer: string): Promise<string> => {
+    const { directory, open } = await foreignDatabase(t, schema, writer);
+    return await verdictOn(open, directory);
+  };
+  const sines = 'CREATE TABLE t (x); CREATE INDEX spots ON t (SIN (x))';
+  const moved = "json_set(json, '$.writer.platform', 'aix ppc64')";
+  assert.equal(await verdictOf(sines, moved), 'ok');
+  assert.equal(await verdictOf(sines, "json_remove(json, '$.writer.platform')"), 'ok');
+  assert.match(await verdictOf(sines, 'json'), /missing from index/);
+  assert.match(await verdictOf(expression, moved), /missing from index/);
+});
 
 test('the index of a snapshot is built again', async (t) => {
   const { path, open } = await foreignDatabase(t, expression, writers['another SQLite']);

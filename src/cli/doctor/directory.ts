@@ -97,6 +97,10 @@ function checkDisk({ space, reserveBytes, fileSystemType }: DirectoryFacts): Che
     space === undefined
       ? unchecked('disk', 'its file system tells no free space')
       : judgeSpace(space, space.freeBytes <= reserveBytes);
+  if (process.platform !== 'linux') {
+    const step = 'Make sure that it is no network share, and that no sync client copies it.';
+    return [spaceCheck, unchecked('directory', 'its file system, which only Linux tells', step)];
+  }
   const unfit = unfitFileSystems.get(fileSystemType);
   if (unfit === undefined) return [spaceCheck];
   return [

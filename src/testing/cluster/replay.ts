@@ -218,30 +218,36 @@ async function playCommands(
   partition: Partition,
   entries: readonly CommittedEntry[],
 ): Promise<void> {
-  const { old, copy } = partition;
+  await compareCommands(replay, partition, await playUntilCompared(replay, partition, entries));
+}
+
+/**
+ * Runs only the old machine, until comparing begins: at the first entry from `since` on at which
+ * the partition has the deployed version.
+ *
+ * @returns the entries from there on
+ */
+async function playUntilCompared(
+  replay: Replay,
+  partition: Partition,
+  entries: readonly CommittedEntry[],
+): Promise<readonly CommittedEntry[]> {
+  const { old } = partition;
   let remaining = entries;
   const isInComparedPeriod = ({ timestamp }: EntryPosition): boolean =>
     timestampWallMs(timestamp) >= replay.wantedSinceMs;
-  // Comparing begins at the first entry from `since` on at which the partition has the deployed
-  // version. Until then, only the old machine runs. While its version is an earlier one, it runs up
-  // to each service step (an entry of the leader), since that may switch the version.
   for (
     let first = remaining[0];
     first !== undefined && partition.next === undefined;
     first = remaining[0]
   ) {
-    // Version 0 means that the partition has no version yet. Give it the version that the caller
-    // has used, unless that number stands for a build (`aliasMin` and above).
-    const call = callIn(first);
-    if (call !== undefined && call.lastVersion < aliasMin && (await versionOf(old)) === 0)
-      await applyOld(replay, partition, [
-        stepAt(first, { kind: 'begin', version: call.lastVersion }),
-      ]);
+    await beginVersion(replay, partition, first);
     const isDeployed = (await versionOf(old)) === replay.from.newest.number;
     if (isDeployed && isInComparedPeriod(first)) {
       await migrate(replay, partition, first);
       replay.sinceMs = Math.min(replay.sinceMs, timestampWallMs(first.timestamp));
     } else {
+      // An earlier version runs up to the next entry of the leader, which may switch it.
       const end = isDeployed
         ? remaining.findIndex(isInComparedPeriod)
         : remaining.findIndex(({ type }) => type === serviceStepType) + 1;
@@ -250,19 +256,42 @@ async function playCommands(
       remaining = remaining.slice(count);
     }
   }
-  const { next } = partition;
-  if (next === undefined || remaining.length === 0) return;
-  const oldOutcomes = await applyOld(replay, partition, remaining);
+  return remaining;
+}
+
+/**
+ * Gives a partition that has no version yet the one that an entry's caller has used, unless that
+ * number stands for a build (`aliasMin` and above).
+ */
+async function beginVersion(
+  replay: Replay,
+  partition: Partition,
+  entry: CommittedEntry,
+): Promise<void> {
+  const version = callIn(entry)?.lastVersion;
+  if (version !== undefined && version < aliasMin && (await versionOf(partition.old)) === 0)
+    await applyOld(replay, partition, [stepAt(entry, { kind: 'begin', version })]);
+}
+
+/** Applies entries with the old and with the new code, and compares the outcomes. */
+async function compareCommands(
+  replay: Replay,
+  partition: Partition,
+  entries: readonly CommittedEntry[],
+): Promise<void> {
+  const { next, copy } = partition;
+  if (next === undefined || entries.length === 0) return;
+  const oldOutcomes = await applyOld(replay, partition, entries);
   // The new code gets the entry that the same call would make after the upgrade. If the call would
   // make none, its translation is its outcome instead, which has no `index`.
   const translations: (CommittedEntry | Applied)[] = [];
-  for (const entry of remaining) translations.push(await translateEntry(replay, entry));
+  for (const entry of entries) translations.push(await translateEntry(replay, entry));
   const newOutcomes = await withFailureContext(
     `at the replay of partition ${copy.partitionId} with to`,
     () => next.apply(translations.filter((each) => 'index' in each)),
   );
   newOutcomes.reverse();
-  for (const [at, entry] of remaining.entries()) {
+  for (const [at, entry] of entries.entries()) {
     const translation = must(translations[at], 'each entry is translated');
     const outcomes = [
       oldOutcomes[at],

@@ -12,7 +12,7 @@ import {
   unreadyReasons,
 } from '../../../src/node/api/readiness/verdict.ts';
 import type { OwnNode } from '../../../src/node/shared/api/node.ts';
-import type { NodeCalls } from '../../../src/ports/calls.ts';
+import { healthProbe } from '../../support/grpc-health.ts';
 import { layersOf } from '../../support/layers.ts';
 import {
   electionMs,
@@ -35,21 +35,9 @@ const noise = Uint8Array.from({ length: 131_072 }, () => random.below(256));
 
 function probedCluster(options: NodeClusterOptions = {}) {
   const cluster = nodeCluster(options);
-  const calls = new Map<string, NodeCalls | undefined>();
-  const newTransport = cluster.network.transport.bind(cluster.network);
-  const capturing = () => {
-    const transport = newTransport();
-    const open = transport.open.bind(transport);
-    transport.open = (context) => {
-      calls.set(context.identity.nodeId, context.calls);
-      return open(context);
-    };
-    return transport;
-  };
-  Object.assign(cluster.network, { transport: capturing });
   const reasons = (nodeId: string): Promise<readonly string[]> =>
     must((cluster.node(nodeId) as OwnNode)._unreadyReasons, 'it is a node of the library')();
-  const isHealthy = (nodeId: string): boolean => calls.get(nodeId)?.isReady() === true;
+  const isHealthy = healthProbe(cluster);
   /** Lets time pass until these nodes are ready. @returns the reasons that they gave until then */
   async function untilReady(nodeIds: readonly string[], each = async () => {}): Promise<string> {
     const given = new Set<string>();

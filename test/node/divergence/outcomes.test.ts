@@ -15,6 +15,7 @@ import { type Database, sqlite } from '../../../src/sqlite/index.ts';
 import { bytesOfSnapshot } from '../../../src/testing/snapshot-bytes.ts';
 import { loadSqlite } from '../../../src/wal/directory/node-sqlite.ts';
 import { codeOf, type NodeClusterOptions, nodeCluster } from '../../support/node-cluster.ts';
+import { pretending } from '../../support/other-platform.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 type Fault =
@@ -530,4 +531,21 @@ test('a statement that does not fit is noticed although no peer remembers its ow
   await cluster.run(2_000);
   assert.ok(cluster.seat('c').observed.some(({ name }) => name === 'replica-in-doubt'));
   assert.equal((await cluster.drive(cluster.node('c').service(edited).sizes())).length, 1);
+});
+
+test('the findings about a diverged replica name the runtimes only if those differ (slow)', async () => {
+  await using cluster = await opened(kept);
+  const textsOnFindings = async (): Promise<string[]> => {
+    await cluster.run(2_000);
+    await cluster.drive(cluster.node('b').verify());
+    const { findings } = await cluster.drive(cluster.node('b').explain());
+    return ['replicas-differ', 'replica-in-doubt'].map((wanted) =>
+      JSON.stringify(findings.find(({ cause }) => cause === wanted)),
+    );
+  };
+  await cluster.addWith('b', { c: 'amount' });
+  for (const text of await textsOnFindings()) assert.doesNotMatch(text, /runtime/);
+  await pretending('arch', 's390x', () => cluster.restart('a'));
+  for (const text of await textsOnFindings())
+    assert.match(text, /runtime of a is [^"]* s390x.*runtime of b and c is .*same processor type/);
 });

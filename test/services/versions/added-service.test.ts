@@ -10,6 +10,7 @@ import { restoreBackup } from '../../../src/offline/backup/restore.ts';
 import { sqlite } from '../../../src/sqlite/index.ts';
 import { checkDeployment } from '../../../src/testing/index.ts';
 import { systemClock } from '../../../src/time/system-clock.ts';
+import { healthProbe } from '../../support/grpc-health.ts';
 import { type MemoryStore, memoryStore } from '../../support/memory-store.ts';
 import { type NodeCluster, nodeCluster } from '../../support/node-cluster.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
@@ -91,6 +92,7 @@ test('a rollback without a service is ready, and a new release without it is not
 
 test('a node that cannot get the data of an absent service is not ready, and says why', async (t) => {
   const { cluster, deploy, start } = await withAdded(t);
+  const isServing = healthProbe(cluster);
   await deploy({ machines: { visits } });
   await cluster.crash('c');
   await cluster.seat('c').disk.wipe();
@@ -101,6 +103,7 @@ test('a node that cannot get the data of an absent service is not ready, and say
   const lacksData = /lacks the data of "tables"/;
   await assert.rejects(cluster.drive(cluster.node('c').waitForReady({ timeoutMs })), lacksData);
   for (const _ of ['restarted', 'again']) await assert.rejects(deploy(emptied, 'c'), lacksData);
+  assert.deepEqual(['a', 'c'].map(isServing), [true, false]);
   const { findings } = await cluster.drive(cluster.node('c').explain());
   assert.match(
     findings.flatMap(({ evidence }) => evidence).join(),
