@@ -8,7 +8,7 @@ import process from 'node:process';
 import { parseArgs } from 'node:util';
 import type { SeededBug } from '../test/seeded-bugs/bug.ts';
 import { seededBugs } from '../test/seeded-bugs/catalogue.ts';
-import { findBug, violationWithout } from '../test/seeded-bugs/find.ts';
+import { failingTest, findBug, violationWithout } from '../test/seeded-bugs/find.ts';
 import { fail } from './bootstrap.mjs';
 
 const usage = `npm run seeded-bugs -- [options]
@@ -36,6 +36,12 @@ if (unknown.length > 0) fail(`there is no seeded bug ${unknown.join(', ')}`);
 
 const missed: string[] = [];
 for (const bug of seededBugs.filter(({ id }) => ids?.includes(id) ?? true)) {
+  if (bug.test !== undefined) {
+    const name = await failingTest(bug, bug.test);
+    if (name === undefined) missed.push(bug.id);
+    process.stdout.write(`${bug.id}: ${bug.test}: ${name ?? 'not found'}\n`);
+    continue;
+  }
   const known = await findBug(bug, bug.seed);
   const found = known ?? (await findBug(bug, 1, seedCount));
   // A seed that is not in the catalogue may have met a real bug, which says nothing of this one.

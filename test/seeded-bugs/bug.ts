@@ -22,6 +22,8 @@ export interface SeededBug {
    * `npm run seeded-bugs -- --write` finds another.
    */
   readonly seed: number;
+  /** For a bug that few seeds reach: a file of tests that fail with it, and replace the seed. */
+  readonly test?: string;
   readonly places: readonly Place[];
 }
 

@@ -424,6 +424,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'everything',
     model: 'everything',
     seed: 157,
+    test: 'test/node/reads/lag.test.ts',
     places: [{ function: 'mayWriteThere', change: { returns: 'false' } }],
   },
   {
@@ -432,6 +433,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'everything',
     model: 'everything',
     seed: 60,
+    test: 'test/node/snapshots/catch-up.test.ts',
     places: [{ function: 'lowestCatchUp', change: { returns: 'undefined' } }],
   },
   {
