@@ -118,6 +118,28 @@ test('a node that cannot get the data of an absent service is not ready, and say
   assert.deepEqual(await addToAll(cluster), [2, 2, 2]);
 });
 
+test('a service whose disks were all replaced in its absence is reported as lost', async (t) => {
+  const { cluster, deploy, start } = await withAdded(t);
+  await deploy({ machines: { visits } });
+  const emptied = temporaryDirectory(t);
+  for (const id of 'cba') {
+    await cluster.crash(id);
+    await cluster.seat(id).disk.wipe();
+    await start(id, { machines: { visits }, stateDirectory: join(emptied, id) });
+    await cluster.run(3_000);
+    await cluster.drive(cluster.node(id === 'a' ? 'b' : 'a').readmit(id));
+    await cluster.run(3_000);
+  }
+  for (const id of 'abc') await start(id, { machines: all, stateDirectory: join(emptied, id) });
+  await cluster.run(10_000);
+  const { findings } = await cluster.drive(cluster.node('a').explain());
+  assert.deepEqual(
+    findings.map(({ cause }) => cause),
+    ['quorum-lost'],
+  );
+  assert.match(findings[0]?.evidence.join() ?? '', /none has a replica.*tables and waiting/);
+});
+
 test('a node that has never had a replica of the service is ready after the rollback', async (t) => {
   const { deploy } = await withAdded(t, { replicationFactor: 1 });
   await deploy({ machines: { visits } }, 'abcabc');

@@ -7,6 +7,7 @@
 // same cause and node become one finding, with the evidence of the first few.
 
 import { durationText, entriesText, listed } from '../../../base/wording.ts';
+import { machineField } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Finding, FindingCause, ReplicaReport } from '../../shared/index.ts';
@@ -194,11 +195,25 @@ function unreportedSymptoms(context: FactsAndFaults, partitionId: PartitionId): 
   const isUnavailable = (id: NodeId): boolean =>
     hasFault(context, id, causesOfLoss) || isIsolated(context, id);
   const isNew = context.ownReport.rangeChanges.some(({ targetId }) => targetId === partitionId);
-  if (absent.length === 0 || !absent.every(isUnavailable) || isNew) return [];
+  if (absent.length === 0) return copylessSymptoms(context, partitionId);
+  if (!absent.every(isUnavailable) || isNew) return [];
   const evidence = (): string =>
     `no node that answers has a replica; missing: ${withFaults(context, absent)}`;
   const isLost = absent.every((id) => hasFault(context, id, causesOfLoss));
   return [{ ...(isLost ? quorumLost : quorumUnreachable(context)), partitionId, evidence }];
+}
+
+/** A named machine loses all copies if every disk is replaced while the nodes lack its code. */
+function copylessSymptoms({ machines, reports }: Facts, partitionId: PartitionId): Symptom[] {
+  const name = machines && machineField(machines.map, partitionId).machine;
+  const isSettled = reports.every(
+    ({ state, rangeChanges }) => state === 'running' && rangeChanges.length === 0,
+  );
+  if (name === undefined || !isSettled) return [];
+  const evidence = (): string => 'all members have answered, and none has a replica';
+  const nextStep =
+    'If the service was added or removed a moment ago, ask again. Otherwise all disks with its data were replaced: restore a backup.';
+  return [{ ...quorumLost, partitionId, evidence, nextStep }];
 }
 
 function stoppedSymptom(
