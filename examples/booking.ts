@@ -68,7 +68,8 @@ const shows = version === '1' ? first : second;
 const members = { a: '127.0.0.1:8131', b: '127.0.0.1:8132', c: '127.0.0.1:8133' };
 const data = `.kommander/booking/${nodeId}`;
 const node = await openNode({ data, nodeId, members, machines: { shows } });
-process.once('SIGTERM', () => void node.close().then(() => process.exit()));
+for (const signal of ['SIGINT', 'SIGTERM'])
+  process.once(signal, () => void node.close().then(() => process.exit()));
 
 const { expire: _forTimersOnly, ...service } = node.service(shows);
 const operator = { status: () => node.status(), split: () => node.splitPartition(shows) };

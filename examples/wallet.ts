@@ -126,4 +126,5 @@ const node = await openNode({
 });
 const workflows = openWorkflows(node);
 workflows.work([checkout]);
-process.once('SIGTERM', () => void workflows.close().then(() => node.close()));
+for (const signal of ['SIGINT', 'SIGTERM'])
+  process.once(signal, () => void workflows.close().then(() => node.close()));

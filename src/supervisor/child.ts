@@ -4,6 +4,7 @@
 
 import { fork } from 'node:child_process';
 import { constants } from 'node:os';
+import { isatty } from 'node:tty';
 import type { Clock } from '../ports/clock.ts';
 
 const readyMessage = 'ready';
@@ -34,13 +35,23 @@ export interface ChildOptions {
   readonly env: NodeJS.ProcessEnv;
   /** A file descriptor for both output streams. Default: those of this process. */
   readonly output?: number;
+  readonly onMessage?: (message: unknown) => void;
 }
 
 /** Runs a script with the flags that this process gave to Node.js. */
-export function forkNode({ clock, file, args, env, output }: ChildOptions): NodeChild {
-  const stream = output ?? 'inherit';
-  const child = fork(file, args, { env, stdio: ['pipe', stream, stream, 'ipc'], detached: true });
-  child.stdin?.on('error', () => {});
+export function forkNode({ clock, file, args, env, output, onMessage }: ChildOptions): NodeChild {
+  // On Windows a detached process has no console, so this one writes there on its behalf.
+  const streams = [1, 2].map(
+    (own) => output ?? (process.platform === 'win32' && isatty(own) ? 'pipe' : 'inherit'),
+  );
+  const child = fork(file, args, { env, stdio: ['pipe', ...streams, 'ipc'], detached: true });
+  for (const name of ['stdout', 'stderr'] as const)
+    child[name]?.on('data', (bytes: Buffer) => process[name].write(bytes));
+  if (streams.includes('pipe'))
+    for (const own of [process.stdout, process.stderr])
+      own.off('error', ignore).on('error', ignore);
+  if (onMessage !== undefined) child.on('message', onMessage);
+  child.stdin?.on('error', ignore);
   const exited = new Promise<NodeExit>((resolve) => {
     child.on('error', (error) => child.pid ?? resolve({ code: 1, reason: error.message }));
     child.once('exit', (code, signal) =>
@@ -81,3 +92,6 @@ export function inputEnd(): Promise<string> {
     process.stdin.resume();
   });
 }
+
+/** For the errors of a stream whose reader is gone, such as a closed console. */
+function ignore(): void {}

@@ -108,6 +108,7 @@ const heard: readonly (readonly [EventEmitter, string])[] = [
   [process, 'SIGINT'],
   [process, 'SIGTERM'],
   [process, 'SIGHUP'],
+  [process, 'SIGBREAK'],
 ];
 
 function keepListeners(): () => void {

@@ -148,7 +148,8 @@ async function runBackup({ out }: BackupFlags, command: Command): Promise<void> 
   // A large copy takes long, and an interrupted one must leave nothing behind.
   const interrupted = new AbortController();
   const interrupt = (): void => interrupted.abort();
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.once(signal, interrupt);
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGBREAK'] as const)
+    process.once(signal, interrupt);
   const { signal } = interrupted;
   try {
     const { formatTimestamp, saveBackup } = await import('../../index.ts');

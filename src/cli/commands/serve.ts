@@ -80,9 +80,8 @@ export function addServeCommand(program: Command, entryFile: string): void {
     }
     if (multiNode !== undefined) process.exit(await multiNode.runNodes(options, nodes, entryFile));
     if (options.watch) {
-      const { isWatched, runWatched } = await import('../../server/serve/watch-mode.ts');
-      const say = (line: string): void => note(command, line);
-      if (!isWatched(process.env)) process.exit(await runWatched(entryFile, say));
+      const { enterWatch } = await import('../../server/serve/restarts.ts');
+      await enterWatch(options, entryFile, (line) => note(command, line));
     }
     const { runServe } = await importOwn(() => import('../../server/serve/serve.ts'));
     // The server's listeners (signals, standard input) must not keep a failed process alive.

@@ -39,7 +39,7 @@ interface ExportTotals {
 /** The export fails if the node is silent for this long. It reports its own timeouts earlier. */
 export const exportSilence = { msMax: 60_000 };
 
-const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+const signals = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGBREAK'] as const;
 const [sqliteFull, sqliteConstraint] = [13, 19];
 
 /** @throws INVALID_OPTION, DISK_FULL, ABORTED, and the errors of a read */

@@ -189,7 +189,7 @@ function givenOptionsOf(options: ServeOptions): Partial<NodeOptions> {
 }
 
 /**
- * Runs a server until SIGTERM, SIGINT or SIGQUIT, until its node is removed, or with
+ * Runs a server until a signal asks for the end, until its node is removed, or with `watch` or
  * `stopWithParent` until the end of standard input. A second signal ends the process at once.
  * SIGHUP reads `sources` again. Other signals, and output streams without a reader, have no effect.
  *
@@ -202,7 +202,7 @@ export async function runServe(
   isJson: boolean,
 ): Promise<number> {
   const log = openLog({ level: options.logLevel, fields: { node: options.nodeId } });
-  const stopped = waitForStop(systemClock, options.stopWithParent && inputEnd());
+  const stopped = waitForStop(systemClock, (options.watch || options.stopWithParent) && inputEnd());
   const start = newStart(options);
   const reload = reloader(
     { sources, log, prepare: (next) => prepareCredentials(start.ports, next) },

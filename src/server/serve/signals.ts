@@ -4,8 +4,15 @@
 
 import type { Clock } from '../../index.ts';
 
-const endSignals = ['SIGTERM', 'SIGINT', 'SIGQUIT'] as const;
-const otherSignals = ['SIGHUP', 'SIGUSR1', 'SIGUSR2'] as const;
+// On Windows, SIGBREAK is Ctrl-Break. SIGHUP says there that the console was closed, and that the
+// process will be killed in a few seconds.
+const [endSignals, otherSignals]: [NodeJS.Signals[], NodeJS.Signals[]] =
+  process.platform === 'win32'
+    ? [['SIGTERM', 'SIGINT', 'SIGBREAK', 'SIGHUP'], []]
+    : [
+        ['SIGTERM', 'SIGINT', 'SIGQUIT'],
+        ['SIGHUP', 'SIGUSR1', 'SIGUSR2'],
+      ];
 /**
  * Milliseconds in which a repeated signal counts once: `npx` forwards signals that the terminal has
  * sent already.

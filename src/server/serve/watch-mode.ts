@@ -1,43 +1,15 @@
-// `kommander serve FILE --watch`. Node.js itself watches the modules, and restarts the server. A
+// The node of `kommander serve FILE --watch`, which `restarts.ts` restarts after each edit. A
 // graceful shutdown leaves no command to replay, so edited code begins with the state as it was.
 // Only a state whose shape the edit has changed cannot be used, and is put aside.
 
-import { spawn } from 'node:child_process';
 import { hash } from 'node:crypto';
-import { once } from 'node:events';
 import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { defineMachine, type MachineFactory } from '../../index.ts';
-import { systemClock } from '../../time/system-clock.ts';
 import { isDefined } from './services.ts';
-import { waitForStop } from './signals.ts';
 
-/** Set for the process that Node.js restarts. */
-const watchedVariable = '_KOMMANDER_WATCHED';
 /** In the data directory: the version, shape and build of each service that last ran there. */
 const shapesFile = 'watched.txt';
-
-const notice =
-  'An edit takes effect at once, without a new version. Production needs one for every change of a command, which `kommander freeze` makes: replicas and restarts run the stored commands again, and must get the same results.';
-
-export function isWatched(environment: NodeJS.ProcessEnv): boolean {
-  return environment[watchedVariable] !== undefined;
-}
-
-/** Runs this command line again under the watch of Node.js. @returns its exit code */
-export async function runWatched(entryFile: string, say: (line: string) => void): Promise<number> {
-  say(notice);
-  const flags = [...process.execArgv, '--watch', '--watch-preserve-output'];
-  const child = spawn(process.execPath, [...flags, entryFile, ...process.argv.slice(2)], {
-    env: { ...process.env, [watchedVariable]: '1' },
-    stdio: 'inherit',
-  });
-  const stop = (): void => void child.kill('SIGTERM');
-  void waitForStop(systemClock, false).then(stop);
-  process.on('exit', stop);
-  const [code] = (await once(child, 'exit')) as [number | null];
-  return code ?? 0;
-}
 
 /**
  * Defines frozen services again from their present sources. Otherwise the node would run their

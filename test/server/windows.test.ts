@@ -1,0 +1,86 @@
+// Under the imitation of Windows, where no process can signal another, nodes still shut down.
+// Slow: each test starts servers as processes.
+
+import assert from 'node:assert/strict';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { renameSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { imitatesWindows, likeWindows } from '../support/like-windows.ts';
+import { freePorts } from '../support/ports.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { until } from '../support/until.ts';
+
+/** Built, because the sources take long to load at each restart. */
+const entryFile = join(import.meta.dirname, '../../dist/server/main.js');
+const library = JSON.stringify(new URL('../../dist/index.js', import.meta.url));
+
+const alone = (listen: string): string[] => ['--node-id', 'a', '--members', `a=${listen}`];
+
+async function serve(t: TestContext, flagsOf: (listen: string) => string[]) {
+  const [listen = '', http = ''] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
+  const flags = ['--data', temporaryDirectory(t), '--listen', listen, '--http', http];
+  const words = [entryFile, 'serve', ...flagsOf(listen), ...flags, '--log-level', 'info'];
+  const child = spawn(process.execPath, words, { env: likeWindows });
+  t.after(() => child.kill('SIGKILL'));
+  let printed = '';
+  for (const stream of [child.stdout, child.stderr])
+    stream.on('data', (text) => {
+      printed += text;
+    });
+  async function nextLine(text: string): Promise<void> {
+    await until(() => printed.includes(text));
+    printed = printed.slice(printed.indexOf(text) + text.length);
+  }
+  async function endGracefully(signal: NodeJS.Signals): Promise<void> {
+    child.kill(signal);
+    await nextLine('"isOrderly":true');
+    assert.deepEqual(await closed, signal === 'SIGKILL' ? [null, signal] : [0, null]);
+  }
+  const closed = once(child, 'close');
+  await nextLine('kommander ready');
+  return { http, nextLine, endGracefully };
+}
+
+test('--watch keeps the state through edits, and tells of a crash', imitatesWindows, async (t) => {
+  const folder = temporaryDirectory(t);
+  function save(name: string, code: string): void {
+    writeFileSync(join(folder, 'draft'), code);
+    renameSync(join(folder, 'draft'), join(folder, name));
+  }
+  save('amount.cjs', 'module.exports = 1;');
+  save('step.cjs', "module.exports = Number(require('./amount.cjs'));");
+  save(
+    'shop.mjs',
+    `import { command, defineMachine } from ${library};
+    import step from ${JSON.stringify(join(folder, 'step.cjs'))};
+    process.send({ 'watch:require': [null] });
+    const add = command({ public: true }, (state) => [(state.total += step), process.pid]);
+    export const shop = defineMachine({ initial: () => ({ total: 0 }), commands: { add } });`,
+  );
+  const server = await serve(t, () => [join(folder, 'shop.mjs'), '--watch']);
+  const url = `http://${server.http}/v1/services/shop/add`;
+  const add = async () => (await (await fetch(url, { method: 'POST' })).json()) as [number, number];
+  await add();
+  save('amount.cjs', 'module.exports = ;');
+  await server.nextLine('It starts again after the next edit');
+  save('amount.cjs', 'module.exports = 10;');
+  await server.nextLine('kommander ready');
+  const [total, processId] = await add();
+  assert.equal(total, 11);
+  process.kill(processId, 'SIGKILL');
+  await server.nextLine('replays its latest commands');
+  save('step.cjs', 'module.exports = 10;');
+  await server.nextLine('kommander ready');
+  await server.endGracefully('SIGKILL');
+});
+
+test('a node shuts down at Ctrl-Break', imitatesWindows, async (t) => {
+  await (await serve(t, alone)).endGracefully('SIGUSR2');
+});
+
+test('--nodes shuts down when its console is closed', imitatesWindows, async (t) => {
+  const server = await serve(t, (at) => ['--nodes', '1', ...alone(at)]);
+  await server.endGracefully('SIGHUP');
+});
