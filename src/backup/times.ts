@@ -7,7 +7,7 @@ import { durationText, timeText } from '../base/wording.ts';
 
 const dayMs = 86_400_000;
 const lengthMax = 100;
-const examples = "write it like '2026-12-26 14:03', '2026-12-26T14:03:00+01:00' or '10m-ago'";
+const examples = 'write it like "2026-12-26 14:03", "2026-12-26T14:03:00+01:00" or "10m-ago"';
 const units: readonly (readonly [RegExp, number])[] = [
   [/^(?:ms|milliseconds?)$/, 1],
   [/^(?:s|secs?|seconds?)$/, 1_000],

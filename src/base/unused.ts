@@ -2,7 +2,7 @@
 // table, view or column (`BUILD:NAME`), or that an image is meant to lack a service (`SERVICE`).
 // It is no option, because it must reach an image that was made before the need arose.
 
-import { shellWord } from './shell-word.ts';
+import { posixWord } from './shell-word.ts';
 
 /** Its value is a list with commas. */
 export const unusedVariable = 'KOMMANDER_UNUSED';
@@ -19,5 +19,5 @@ export function unusedItem(build: string, name: string): string {
 
 /** The assignment that adds items to a value, as a shell takes it. */
 export function unusedAssignment(value: string | undefined, added: readonly string[]): string {
-  return `${unusedVariable}=${shellWord([...new Set([...unusedItems(value), ...added])].join())}`;
+  return `${unusedVariable}=${posixWord([...new Set([...unusedItems(value), ...added])].join())}`;
 }

@@ -3,6 +3,7 @@
 
 import type { Command } from 'commander';
 import { millisecondsIn } from '../../base/durations.ts';
+import { shellWord } from '../../base/shell-word.ts';
 import { checkDirectory } from '../../net/index.ts';
 import { itemsIn } from '../../server/input/spellings.ts';
 import type { DirectoryCertificate } from '../certificates/certificates.ts';
@@ -65,10 +66,11 @@ function summary(certificates: readonly DirectoryCertificate[], directory: strin
     return `${isKept ? 'kept ' : 'wrote'} ${directory}/${name}.pem, valid until ${day}`;
   });
   const nodes = certificates.slice(1, -1).map(({ name }) => name);
+  const path = (name: string): string => shellWord(`${directory}/${name}`);
   const flags = nodes.map(
     (node) =>
-      `  kommander serve --node-id ${node} --security mtls --tls-certificate ${directory}/${node}.pem ` +
-      `--tls-key ${directory}/${node}.key --tls-ca ${directory}/ca.pem …`,
+      `  kommander serve --node-id ${node} --security mtls --tls-certificate ${path(`${node}.pem`)} ` +
+      `--tls-key ${path(`${node}.key`)} --tls-ca ${path('ca.pem')} …`,
   );
   // Somebody who deletes the whole directory to renew gets a new CA, which no node trusts.
   if (certificates.slice(1).some(({ isKept }) => isKept))

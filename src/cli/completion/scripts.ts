@@ -3,7 +3,7 @@
 // asked.
 
 import type { Command } from 'commander';
-import { shellWord } from '../../base/shell-word.ts';
+import { posixWord } from '../../base/shell-word.ts';
 import { type Offer, offersOf } from './table.ts';
 
 export const completionScripts = { bash: bashScript, zsh: zshScript, fish: fishScript } as const;
@@ -62,11 +62,11 @@ function sharedFunctions(
 ): string {
   const cases = casesOf(
     program,
-    ({ kind, words }) => `kind=${kind}; items=(${words.map(itemOf).map(shellWord).join(' ')})`,
+    ({ kind, words }) => `kind=${kind}; items=(${words.map(itemOf).map(posixWord).join(' ')})`,
   );
   return `_kommander_offer() {
   case $1 in
-${cases.map(({ places, body }) => `    ${places.map(shellWord).join('|')})\n      ${body} ;;`).join('\n')}
+${cases.map(({ places, body }) => `    ${places.map(posixWord).join('|')})\n      ${body} ;;`).join('\n')}
     *) return 1 ;;
   esac
 }

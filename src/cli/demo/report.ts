@@ -3,6 +3,7 @@
 
 import { availableParallelism } from 'node:os';
 import type { RecordableHistogram } from 'node:perf_hooks';
+import { isWindowsShell } from '../../base/shell-word.ts';
 import type { Cluster } from './cluster.ts';
 import { type Load, readBackEvery } from './load.ts';
 import type { DemoOptions } from './options.ts';
@@ -174,11 +175,13 @@ export function explanation({ clients, wal }: Pick<DemoOptions, 'clients' | 'wal
 
 /** How to try a cluster that runs until Ctrl-C. */
 export function invitation(url: string, otherUrl: string): string {
+  // In Windows PowerShell, `curl` names another command.
+  const curl = isWindowsShell() ? 'curl.exe' : 'curl';
   return [
     'Try it from another terminal:',
-    `  curl -X PUT ${url}/v1/kv/greeting -d hello`,
-    `  curl ${otherUrl}/v1/kv/greeting`,
-    `  curl ${url}/v1/status`,
+    `  ${curl} -X PUT ${url}/v1/kv/greeting -d hello`,
+    `  ${curl} ${otherUrl}/v1/kv/greeting`,
+    `  ${curl} ${url}/v1/status`,
     `The dashboard is at ${url}/`,
     'Ctrl-C ends it.',
   ].join('\n');

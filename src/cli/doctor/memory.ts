@@ -3,6 +3,7 @@
 
 import { freemem, totalmem } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
+import { isWindowsShell } from '../../base/shell-word.ts';
 import { fullnessMarks, memoryShares } from '../../base/thresholds.ts';
 import { listed, sizeText } from '../../base/wording.ts';
 import type { Finding, NodeReport, StateSize } from '../../index.ts';
@@ -71,10 +72,13 @@ export function judgeHeap({ heapBytes, memoryBytes }: MemoryLimits): Check {
   if (heapBytes <= memoryShares.residentFull * memoryBytes) return ok('memory', found);
   const [oldMib, semiMib] = [2, 64].map((parts) => Math.ceil(memoryBytes / parts / mib));
   const flags = `--max-old-space-size=${oldMib} --max-semi-space-size=${semiMib}`;
+  const how = isWindowsShell()
+    ? `with \`${flags}\` in the variable NODE_OPTIONS`
+    : `with \`NODE_OPTIONS="${flags}"\``;
   return warning(
     'memory',
     `${found}: garbage can fill the memory before it is collected`,
-    `Start the node with \`NODE_OPTIONS="${flags}"\`; its keys lie outside the heap.`,
+    `Start the node ${how}; its keys lie outside the heap.`,
   );
 }
 

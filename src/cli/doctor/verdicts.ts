@@ -1,6 +1,7 @@
 // Turns measurements into the verdicts of `kommander doctor`. They come from this process or from a
 // running node. The thresholds are those of `explain`.
 
+import { isWindowsShell } from '../../base/shell-word.ts';
 import { isNearlyFull, thresholds } from '../../base/thresholds.ts';
 import { durationText, listed, sizeText, timeText } from '../../base/wording.ts';
 import type { DiskSpace } from '../../index.ts';
@@ -31,7 +32,11 @@ export function judgeSync(
 /** `limit` is infinite if it is not known. */
 export function judgeFiles(limit: number, who: 'this shell' | 'the node'): Check {
   if (!Number.isFinite(limit))
-    return unchecked('files', `the limit of ${who} is not known`, 'See `ulimit -Hn`.');
+    return unchecked(
+      'files',
+      `the limit of ${who} is not known`,
+      isWindowsShell() ? 'Windows has no such limit to raise.' : 'See `ulimit -Hn`.',
+    );
   const found = `${who} may open ${limit} files`;
   const { http, node } = connectionShares(limit);
   if (http === connectionShares(Infinity).http) return ok('files', found);

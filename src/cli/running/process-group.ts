@@ -2,7 +2,13 @@
 // (`supervisor.ts`). This file has what the command and the supervisor share: their IPC messages,
 // their clock, and how they signal the program's process group.
 
+import { spawnSync } from 'node:child_process';
+import { join } from 'node:path';
+import { isatty } from 'node:tty';
 import { errorCodeOf } from '../../base/thrown.ts';
+
+/** Milliseconds after which Windows' `taskkill` is given up, and only the program is ended. */
+const taskkillMsMax = 3_000;
 
 export interface Program {
   /** The program and its arguments. No shell reads them. */
@@ -49,13 +55,29 @@ export function sharedTimeMs(): number {
 }
 
 /**
- * Windows has no process groups, so there only the program itself gets the signal.
+ * Whether the supervisor and the program stay in this console of Windows. Only so can the program
+ * write to it, and shut down at Ctrl-C, which the console tells all its processes.
+ */
+export function sharesConsole(): boolean {
+  return process.platform === 'win32' && [0, 1, 2].some((descriptor) => isatty(descriptor));
+}
+
+/**
+ * Windows has neither process groups nor signals: there the program and its descendants are killed.
  * @returns whether any process was left to get it
  */
 export function signalGroup(groupId: number | undefined, signal: NodeJS.Signals | 0): boolean {
   try {
     if (groupId === undefined) return false;
-    return process.kill(process.platform === 'win32' ? groupId : -groupId, signal);
+    if (process.platform !== 'win32') return process.kill(-groupId, signal);
+    process.kill(groupId, 0);
+    if (signal === 0) return true;
+    // The work of a batch file is done by the children of cmd.exe, which would outlive it.
+    const taskkill = join(process.env.SystemRoot ?? 'C:\\Windows', 'System32', 'taskkill.exe');
+    const options = { stdio: 'ignore', windowsHide: true, timeout: taskkillMsMax } as const;
+    spawnSync(taskkill, ['/f', '/t', '/pid', `${groupId}`], options);
+    // Node.js refuses to send these two.
+    return process.kill(groupId, signal === 'SIGHUP' || signal === 'SIGBREAK' ? 'SIGTERM' : signal);
   } catch (error) {
     if (errorCodeOf(error) === 'ESRCH' || errorCodeOf(error) === 'EPERM') return false;
     throw error;

@@ -4,20 +4,24 @@
 
 import { type ChildProcess, spawn } from 'node:child_process';
 import { constants } from 'node:os';
-import { errorCodeOf } from '../../base/thrown.ts';
+import { isKommanderError } from '../../base/errors.ts';
+import { errorCodeOf, messageOf } from '../../base/thrown.ts';
 import type { Timer } from '../../index.ts';
 import { systemClock } from '../../time/system-clock.ts';
+import { batchCall } from './batch-file.ts';
 import {
   type ProcessExit,
   type Program,
   type Report,
   type SupervisorOrder,
   sharedTimeMs,
+  sharesConsole,
   signalGroup,
 } from './process-group.ts';
 
 /** Milliseconds between two checks of whether the process group is empty. */
 const pollMs = 10;
+const isWindows = process.platform === 'win32';
 
 let child: ChildProcess | undefined;
 let graceMs = 0;
@@ -28,7 +32,8 @@ let stopping: Promise<void> | undefined;
 systemClock.keepAlive?.();
 // A service manager signals every process of a service. The supervisor ignores those signals,
 // because the program must not outlive it.
-for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT']) process.on(signal, () => {});
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGBREAK'])
+  process.on(signal, () => {});
 process.on('disconnect', stop);
 process.on('message', (order: SupervisorOrder) => {
   if (order.kind === 'start') start(order, order.endMs);
@@ -39,28 +44,20 @@ process.on('message', (order: SupervisorOrder) => {
 if (!process.connected) process.exit();
 report({});
 
-function start({ words, variables, input, ...program }: Program, endMs: number): void {
+function start(program: Program, endMs: number): void {
   // If the lease has run out before this order has arrived, the program must not begin.
   if (sharedTimeMs() >= endMs) return end({ exitCode: 1, wasStopped: true });
-  const [file = '', ...rest] = words;
   graceMs = program.graceMs;
-  child = spawn(file, rest, {
-    detached: true,
-    env: { ...process.env, ...variables },
-    stdio: [input === undefined ? 'inherit' : 'pipe', 'inherit', 'inherit'],
-  });
+  try {
+    child = spawnProgram(program);
+  } catch (error) {
+    // Node.js throws some failures, and emits others.
+    return endUnstarted(program, error);
+  }
   report({ groupId: child.pid });
   // The program need not read its input.
-  child.stdin?.on('error', () => {}).end(input);
-  child.on('error', (error) => {
-    const code = errorCodeOf(error);
-    const why =
-      code === 'ENOENT'
-        ? 'was not found; check its name and PATH, and use sh -c for a line of the shell'
-        : `could not be started (${code ?? error.message}); check that it is an executable file`;
-    const failure = `the command ${JSON.stringify(file)} ${why}`;
-    end({ exitCode: code === 'ENOENT' ? 127 : 126, wasStopped, failure });
-  });
+  child.stdin?.on('error', () => {}).end(program.input);
+  child.on('error', (error) => endUnstarted(program, error));
   child.on('exit', (code, signal) => {
     const exitCode = code ?? 128 + (signal === null ? 0 : constants.signals[signal]);
     const ending = { exitCode, wasStopped };
@@ -68,6 +65,30 @@ function start({ words, variables, input, ...program }: Program, endMs: number):
     void stopGroup().then(() => end(ending));
   });
   extend(endMs);
+}
+
+function spawnProgram({ words, variables, input }: Program): ChildProcess {
+  const batch = isWindows ? batchCall(words, process.env) : undefined;
+  const [file = '', ...rest] = batch ?? words;
+  return spawn(file, rest, {
+    // On Windows, each child of a detached program would open a window, and write to that.
+    detached: !isWindows,
+    windowsHide: !sharesConsole(),
+    windowsVerbatimArguments: batch !== undefined,
+    env: { ...process.env, ...variables },
+    stdio: [input === undefined ? 'inherit' : 'pipe', 'inherit', 'inherit'],
+  });
+}
+
+function endUnstarted({ words }: Program, error: unknown): void {
+  const code = errorCodeOf(error);
+  // Node.js refuses the name of a batch file with EINVAL before it looks for the file.
+  const isMissing = code === 'ENOENT' || (isWindows && code === 'EINVAL');
+  const why = isMissing
+    ? `was not found; check its name and PATH, and use ${isWindows ? 'cmd /c' : 'sh -c'} for a line of the shell`
+    : `could not be started (${code ?? messageOf(error)}); check that it is an executable file`;
+  const failure = `the command ${JSON.stringify(words[0])} ${isKommanderError(error) ? error.message : why}`;
+  end({ exitCode: isMissing ? 127 : 126, wasStopped, failure });
 }
 
 function extend(endMs: number): void {

@@ -12,6 +12,7 @@ import {
   type Report,
   type SupervisorOrder,
   sharedTimeMs,
+  sharesConsole,
   signalGroup,
 } from './process-group.ts';
 
@@ -23,7 +24,7 @@ export interface HeldLease {
 }
 
 /** The signals that are forwarded to the program. */
-export const passedSignals = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'] as const;
+export const passedSignals = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT', 'SIGBREAK'] as const;
 const otherSignals = ['SIGUSR1', 'SIGUSR2', 'SIGWINCH'] as const;
 /** Milliseconds between two messages that tell the supervisor the end of the lease. */
 const extendEveryMs = 100;
@@ -32,7 +33,8 @@ const extendEveryMs = 100;
 export function runUnderLease(lease: HeldLease, program: Program): Promise<ProcessExit> {
   const file = path.join(import.meta.dirname, `supervisor${path.extname(import.meta.filename)}`);
   // In a session of its own, the supervisor gets none of the signals for this process's group.
-  const supervisor = fork(file, { execArgv: [], detached: true, stdio: 'inherit' });
+  const detached = !sharesConsole();
+  const supervisor = fork(file, { execArgv: [], detached, stdio: 'inherit' });
   // The supervisor may have ended already, which its `close` event reports.
   const sendOrder = (order: SupervisorOrder): void => void supervisor.send(order, () => {});
   const endMs = (): number => sharedTimeMs() + (lease.signal.aborted ? 0 : lease.restMs());
@@ -49,10 +51,10 @@ export function runUnderLease(lease: HeldLease, program: Program): Promise<Proce
   });
   const stop = (): void => void started.then(() => sendOrder({ kind: 'stop' }));
   const forwardSignal = (signal: NodeJS.Signals): void =>
-    void started.then(() => sendOrder({ kind: 'signal', signal }));
+    void started.then(() => detached && sendOrder({ kind: 'signal', signal }));
   lease.signal.addEventListener('abort', stop);
   const signals =
-    process.platform === 'win32' ? passedSignals.slice(0, 2) : [...passedSignals, ...otherSignals];
+    process.platform === 'win32' ? passedSignals : [...passedSignals, ...otherSignals];
   for (const signal of signals) process.on(signal, forwardSignal);
 
   let report: Report = {};

@@ -62,7 +62,7 @@ function spaceFinding({ nodeId, disk: { space, fullMs } }: NodeReport): Finding 
     ? [`${sizeText(space.freeBytes)} of ${sizeText(space.totalBytes)} are free`]
     : [];
   const nextStep =
-    'Enlarge the disk or free some space on it (`df -h DIR`), but delete nothing in the data directory. No restart is needed.';
+    'Enlarge the disk or free some space on it, but delete nothing in the data directory. No restart is needed.';
   if (fullMs !== undefined) {
     evidence.unshift(`its log store has refused writes for ${durationText(fullMs)}`);
     const summary = `the disk of node ${nodeId} is full: it stores nothing, so its replicas fall behind`;

@@ -28,7 +28,7 @@ const limitNames: Readonly<Record<MemoryLimit, string>> = {
 };
 
 const stepsToRaise: Readonly<Record<MemoryLimit, string>> = {
-  heap: 'Restart it with a larger heap (`NODE_OPTIONS=--max-old-space-size=MIB`)',
+  heap: 'Restart it with a larger heap (`--max-old-space-size=MIB` in NODE_OPTIONS)',
   resident:
     'Give its container or host more memory, and raise the option memoryBytesMax (--memory-bytes-max) if it has that',
   quota: 'Restart it with a larger option quotaBytes (--quota-bytes)',
