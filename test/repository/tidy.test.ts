@@ -65,7 +65,6 @@ test('only one module renames and removes files, because it knows what Windows r
   const offenders = code.flatMap((file) => matches(file, calls));
   expectOnly(offenders, {
     'src/ports/file-system.ts': 'is that module',
-    'src/server/serve/watch-mode.ts': 'moves the data of a development node aside',
   });
 });
 

@@ -3,9 +3,10 @@
 // Only a state whose shape the edit has changed cannot be used, and is put aside.
 
 import { hash } from 'node:crypto';
-import { existsSync, readFileSync, renameSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { defineMachine, type MachineFactory } from '../../index.ts';
+import { renamePathSync } from '../../ports/file-system.ts';
 import { isDefined } from './services.ts';
 
 /** In the data directory: the version, shape and build of each service that last ran there. */
@@ -74,7 +75,7 @@ export function fitDirectory(
     let count = 1;
     while (existsSync(`${resolve(data)}.${count}`)) count += 1;
     const aside = `${resolve(data)}.${count}`;
-    renameSync(data, aside);
+    renamePathSync(data, aside);
     const advice =
       currentServices.find(({ name }) => name === incompatibleName)?.build === undefined
         ? 'add a version with migrate'

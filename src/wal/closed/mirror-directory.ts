@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { errorCodeOf } from '../../base/thrown.ts';
 import { discardPath, removePath } from '../../ports/file-system.ts';
 
-const signals = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const;
+const signals = ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGBREAK'] as const;
 
 export interface MirrorDirectory {
   readonly path: string;
@@ -23,8 +23,9 @@ export async function makeMirrorDirectory(): Promise<MirrorDirectory> {
   const end = (signal: NodeJS.Signals): void => {
     // Threads of RocksDB may still add and remove files, which makes a removal fail halfway.
     for (let tries = 0; tries < triesMax && existsSync(path); tries++) tryRemove(path);
-    // This handler is removed by now, so the signal ends the process in the usual way.
-    process.kill(process.pid, signal);
+    // This handler is removed by now, so the signal ends the process in the usual way. Node.js on
+    // Windows cannot send all that it hears.
+    process.kill(process.pid, process.platform === 'win32' ? 'SIGTERM' : signal);
   };
   for (const signal of signals) process.once(signal, end);
   return {

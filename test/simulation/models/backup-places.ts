@@ -160,12 +160,17 @@ function storeOf(
 async function direct(places: Places, processes: Map<string, ModelProcess>): Promise<void> {
   const { run, real } = places;
   const { random } = run;
+  const informedIds = new Set<string>();
   while (!run.isOver) {
     await run.sleep(300 + random.below(1_000));
     if (run.isOver || !(await newestRecord(objectsOf(real)))?.spans.length) continue;
     places.older ??= new Map(real);
     const durationMs = 3_000 + random.below(6_000);
     const kind = oneOf(random, ['away', 'full', ...exchanges] as const);
+    for (const [nodeId, { node }] of processes)
+      if (node.status({ limit: 0 }).backup?.newestCutMs !== undefined) informedIds.add(nodeId);
+    // A majority that has never heard of the backup must be able to begin one in an empty place.
+    if (kind === 'empty' && 2 * informedIds.size <= processes.size) continue;
     beginMishap(places, { kind, nodeIds: [...processes.keys()], durationMs });
     const process = oneOf(random, [...processes.values()]);
     if (process !== undefined) void within(process, () => tryAsTwin(places, process));
