@@ -170,7 +170,7 @@ async function direct(places: Places, processes: Map<string, ModelProcess>): Pro
     for (const [nodeId, { node }] of processes)
       if (node.status({ limit: 0 }).backup?.newestCutMs !== undefined) informedIds.add(nodeId);
     // A majority that has never heard of the backup must be able to begin one in an empty place.
-    if (kind === 'empty' && 2 * informedIds.size <= processes.size) continue;
+    if (kind === 'empty' && 2 * informedIds.size <= run.settings.nodeIds.length) continue;
     beginMishap(places, { kind, nodeIds: [...processes.keys()], durationMs });
     const process = oneOf(random, [...processes.values()]);
     if (process !== undefined) void within(process, () => tryAsTwin(places, process));
