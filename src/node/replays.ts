@@ -32,6 +32,7 @@ import {
 import {
   decodeMetadata,
   type EventHub,
+  isWrite,
   metaKeys,
   type NodeSettings,
   storedRuntime,
@@ -46,6 +47,8 @@ const snapshotsAtOnce = 4;
 const refusedCountMax = 262_144;
 /** The partitions that a warning names. */
 const namedMax = 32;
+/** A longer end of a log is assumed to have a command. */
+const searchedBytesMax = 65_536;
 /**
  * The stored name of a runtime is padded to this length, so that a simulation writes the same
  * number of bytes under every runtime.
@@ -144,24 +147,24 @@ export async function restoreMachines({ replicas, replays }: ReplayContext): Pro
   const { lastRuntime: before = recordedRuntime } = replays;
   if (before === recordedRuntime) return;
   if (![runtime.name, runtime.shortName].map(runtimeSlug).includes(runtimeSlug(before)))
-    reportOtherRuntime(replicas, before, restoredIndexes);
+    await reportOtherRuntime(replicas, before, restoredIndexes);
   for (const [key, bytes] of runtimeRecords(replicas.settings)) storeMeta(replicas, key, bytes);
 }
 
-function reportOtherRuntime(
+async function reportOtherRuntime(
   replicas: Replicas,
   before: string,
   restoredIndexes: ReadonlyMap<Partition, LogIndex>,
-): void {
-  const partitionIds = [...restoredIndexes].flatMap(([partition, index]) =>
-    isReplayed(partition, index) ? partition.id : [],
-  );
+): Promise<void> {
+  const partitionIds: number[] = [];
+  for (const [partition, index] of restoredIndexes)
+    if (await isReplayed(replicas, partition, index)) partitionIds.push(partition.id);
   const fields = { before, now: replicas.settings.runtime.name };
   if (partitionIds.length === 0)
     replicas.observe({ level: 'info', name: 'runtime-changed', fields });
   else {
     const advice =
-      'this runtime may compute other numbers and strings from the same commands. Compare the replicas with verify(), or start the former runtime again and take a checkpoint there. After a restore, all replicas are alike, so restore under the former runtime instead';
+      'this runtime may compute other numbers and strings from the same commands. Compare the replicas with verify(), and rebuild one that differs from a node that has not replayed. Without such a node, as after a restore, restore a backup under the former runtime. A state in memory also returns under that runtime if you kill this process now: a graceful shutdown or a checkpoint stores the new results';
     const replayed = { partitionIds: partitionIds.slice(0, namedMax), count: partitionIds.length };
     const name = 'replayed-under-other-runtime';
     replicas.observe({ level: 'warn', name, fields: { ...fields, ...replayed, advice } });
@@ -172,10 +175,22 @@ function reportOtherRuntime(
  * Whether this start replays commands of the application. After a crash, acknowledged entries may
  * lie beyond the stored commit index, and are then replayed later.
  */
-function isReplayed(partition: Partition, restoredIndex: LogIndex): boolean {
+async function isReplayed(
+  { wal }: Replicas,
+  partition: Partition,
+  restoredIndex: LogIndex,
+): Promise<boolean> {
   const { id, machine, versionState, applyState, raft } = partition;
   if (id === 0 || machine === undefined || versionState?.facts.isBuiltIn) return false;
-  return applyState.machineIndex > restoredIndex || raft.log.lastIndex > applyState.lastApplied;
+  if (applyState.machineIndex > restoredIndex) return true;
+  const [fromIndex, endIndex] = [applyState.lastApplied + 1, raft.log.lastIndex + 1];
+  if (fromIndex >= endIndex) return false;
+  // A leader that has handed over often ends with its successor's empty entry. What cannot be read
+  // counts as a command, and is reported when it is to be applied.
+  const entries = await wal
+    .read({ partitionId: id, fromIndex, endIndex, bytesMax: searchedBytesMax })
+    .catch(() => []);
+  return entries.length < endIndex - fromIndex || entries.some(isWrite);
 }
 
 /**

@@ -69,7 +69,7 @@ export interface PeerClock {
 
 export function judgeClocks(clocks: readonly PeerClock[]): Check {
   if (clocks.length === 0)
-    return unchecked('clock', 'no other node told its time', 'See `timedatectl status`.');
+    return unchecked('clock', 'no other node told its time', 'See `timedatectl status` on Linux.');
   const skewedClocks = clocks.filter(
     ({ aheadMs, errorMs }) => Math.abs(aheadMs) > thresholds.clockOffMs + errorMs,
   );
@@ -95,7 +95,7 @@ export function judgeClocks(clocks: readonly PeerClock[]): Check {
   return warning(
     'clock',
     listed(found),
-    `Synchronise the time of ${suspects}: \`timedatectl status\`.`,
+    `Synchronise the time of ${suspects}: \`timedatectl status\` on Linux.`,
   );
 }
 

@@ -56,7 +56,9 @@ export class SqlProcess {
         this.#hasAnswered = true;
         this.#pendingAnswer?.resolve(answer);
       })
-      .on('exit', () => this.#noteEnd(new ProcessFailure(ended, true)))
+      .on('exit', (code) =>
+        this.#noteEnd(new ProcessFailure(code ? `${ended} (exit code ${code})` : ended, true)),
+      )
       .on('error', (error) => {
         // The other errors are those of a signal or a message to a process that is ending.
         if (this.#child.pid === undefined) this.#noteEnd(notStarted(reasonOf(error)));

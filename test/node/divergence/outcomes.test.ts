@@ -549,3 +549,18 @@ test('the findings about a diverged replica name the runtimes only if those diff
   for (const text of await textsOnFindings())
     assert.match(text, /runtime of a is [^"]* s390x.*runtime of b and c is .*same processor type/);
 });
+
+test('an agreement without one replica is not given as the last of all (slow)', async () => {
+  await using cluster = await opened(kept);
+  await cluster.addWith('b', { c: 'amount' });
+  await cluster.close('c');
+  await cluster.drive(cluster.node('a').verify());
+  await cluster.open('c');
+  await cluster.run(2_000);
+  await cluster.drive(cluster.node('a').verify());
+  const { findings } = await cluster.drive(cluster.node('a').explain());
+  assert.match(
+    JSON.stringify(findings),
+    /no comparison since their nodes started found them equal/,
+  );
+});

@@ -76,6 +76,27 @@ test('a replay under another runtime is warned of once, and one under the same i
   assert.match(String(warning?.fields.now), /^Node.js 99.0.0 /);
 });
 
+test('of the entries beyond the commit index, only a command is a reason for the warning', async (t) => {
+  const clusters = [await opened({ nodes: 3 }), await opened({ nodes: 3 })];
+  for (const [at, cluster] of clusters.entries()) {
+    t.after(() => cluster[Symbol.asyncDispose]());
+    await cluster.makeLeader('a');
+    for (const nodeId of 'bc') await cluster.crash(nodeId);
+    const node = cluster.node('a');
+    void (at === 0 ? node.checkpoint(1) : node.partition(1, once).replicate(1)).catch(() => {});
+    await cluster.run(electionMs);
+    const { lastIndex = 0, commitIndex = 0 } = node.status().partitions[1] ?? {};
+    assert.ok(lastIndex > commitIndex);
+    await cluster.close('a');
+  }
+  changeRuntime(t);
+  for (const cluster of clusters) await cluster.open('a');
+  assert.deepEqual(
+    clusters.map((cluster) => warningsOf(cluster).length),
+    [0, 1],
+  );
+});
+
 test('a machine of bytes is replayed after a graceful shutdown, with the warning', async (t) => {
   await using cluster = nodeCluster({ nodes: 1 });
   await cluster.openAll();

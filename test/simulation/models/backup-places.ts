@@ -172,7 +172,7 @@ async function direct(places: Places, processes: Map<string, ModelProcess>): Pro
     // A majority that has never heard of the backup must be able to begin one in an empty place.
     if (kind === 'empty' && 2 * informedIds.size <= run.settings.nodeIds.length) continue;
     beginMishap(places, { kind, nodeIds: [...processes.keys()], durationMs });
-    const process = oneOf(random, [...processes.values()]);
+    const process = processes.size > 0 ? oneOf(random, [...processes.values()]) : undefined;
     if (process !== undefined) void within(process, () => tryAsTwin(places, process));
     await run.sleep(durationMs * oneOf(random, [0.3, 0.9]));
     if (!run.isOver) changeShipper(run, [...processes.values()]);

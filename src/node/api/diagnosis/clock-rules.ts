@@ -34,7 +34,7 @@ function differenceFindings(own: NodeReport): Finding[] {
     cause: 'clock-off',
     severity: 'warning',
     nextStep:
-      'Synchronise the time (`timedatectl status`). Certificates and signed calls depend on it; timestamps follow the majority of the clocks.',
+      'Synchronise the time (`timedatectl status` on Linux). Certificates and signed calls depend on it; timestamps follow the majority of the clocks.',
   } as const;
   if (2 * agreeing.length <= clocks.length) {
     const summary = `the clocks of ${listed(clocks.map(({ nodeId }) => nodeId))} differ, and no majority tells which is right`;

@@ -101,7 +101,10 @@ async function verdictOf(
   const [[one] = [], [other] = []] = groups;
   const verdict = { partitionId, index, groups, agreedIndex: undefined, path: undefined };
   if (one === undefined || other === undefined) return verdict;
-  const agreed = taken.flatMap(({ agreedIndex }) => agreedIndex ?? []);
+  // An agreement at this very index was one without the replica that differs.
+  const agreed = taken.flatMap(({ agreedIndex = index }) =>
+    agreedIndex < index ? agreedIndex : [],
+  );
   const { difference } = comparisonsOf(context.replicas.comparisons, partitionId);
   // The search reads the state several times, which is too much for every checkpoint.
   const isKnownDifference = trigger.kind !== 'call' && areAlike(verdict, difference);
