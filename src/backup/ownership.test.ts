@@ -130,6 +130,20 @@ test('a backup that nobody remembers is ours if its logs end with our entries', 
   assert.equal(await verdictOn(rig), 'WRONG_CLUSTER', 'nothing says which logs it has');
 });
 
+test('a backup with none of our partitions is ours only if it has the marked record', async () => {
+  const rig = await begun();
+  const { marks } = rig.origin.localState.summary();
+  rig.cut([4, 4]);
+  await rig.ship();
+  forget(rig, ...marks);
+  assert.equal(await verdictOn(rig, []), 'own');
+  forget(rig, markAt(2));
+  assert.equal(await verdictOn(rig, []), 'WRONG_CLUSTER');
+  forget(rig, markAt(1));
+  rig.store.objects.set(recordName(1), new Uint8Array(1));
+  assert.equal(await verdictOn(rig, []), 'WRONG_CLUSTER');
+});
+
 test('an empty entry proves nothing, because any cluster may have it', async () => {
   const rig = await drafting();
   const entries = rig.origin.entries.bind(rig.origin);

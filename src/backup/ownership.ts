@@ -100,7 +100,8 @@ export async function checkOwnership(
   if (hasPartitionMap && hasMarkedCut) return undefined;
   const persistedCut = await keptLastCut(chain, head);
   if (persistedCut !== undefined) return persistedCut;
-  if (hasPartitionMap && (await isInLogs(chain, head, cut))) return undefined;
+  if (hasPartitionMap && (await isInLogs(chain, head, { cut, mark: destinationMark })))
+    return undefined;
   throw foreignBackupError;
 }
 
@@ -145,7 +146,11 @@ async function keptLastCut({ origin, objects }: Chain, head: Head): Promise<Kept
  * release: the logs of this cluster still reach back to where the stored ones end, and agree with
  * them.
  */
-async function isInLogs(chain: Chain, head: Head, cut: Cut): Promise<boolean> {
+async function isInLogs(
+  chain: Chain,
+  head: Head,
+  { cut, mark }: { readonly cut: Cut; readonly mark: Mark | undefined },
+): Promise<boolean> {
   // A partition is stored as a base (a full copy) and a tail (the log entries after that copy).
   const tails = new Map(head.tails.map((tail) => [tail.partitionId, tail]));
   /**
@@ -170,6 +175,13 @@ async function isInLogs(chain: Chain, head: Head, cut: Cut): Promise<boolean> {
   // `head.layout` names the stored object with the partition map. The name reveals which data
   // directory wrote it, and a foreign one is a directory that this cluster does not know.
   if (!hasMatchingWrite && chain.origin.isForeignName(head.layout)) return false;
+  if (!hasMatchingWrite && mark !== undefined) {
+    // Times alone do not outweigh another record under the marked number. And if all partitions of
+    // the backup were merged away, that record is the only evidence.
+    const marked = await unlessDamaged(new RecordReader(chain.objects).get(mark.sequence));
+    if (marked === undefined ? inconclusiveEnds.length === 0 : !matchesMark(mark, marked))
+      return false;
+  }
   const sinceMs = hasMatchingWrite ? 0 : head.timeMs - commitMsMax;
   for (const end of inconclusiveEnds)
     if (!(await timesAgreeAtEnd(chain, end, sinceMs))) return false;
