@@ -52,7 +52,10 @@ export function buildWithoutTools() {
  */
 function npmCi(args) {
   // The development packages are wanted whatever NODE_ENV says.
-  if (!npm(['ci', ...args, '--include=dev', '--ignore-scripts'])) fail('"npm ci" has failed');
+  if (npm(['ci', ...args, '--include=dev', '--ignore-scripts'])) return;
+  // Windows does not let npm remove the program that runs this script.
+  const isInUse = isWindows && process.execPath === packagedNode;
+  fail(`"npm ci" has failed${isInUse ? ': remove node_modules, and try again' : ''}`);
 }
 
 /**
@@ -184,7 +187,8 @@ export function become(args, cwd = root) {
     process.on(signal, () => {
       // A terminal sends Ctrl-C to the child as well; a second one could mean "at once" to it.
       const isFromTerminal = signal === 'SIGINT' && (process.stdin.isTTY || process.stdout.isTTY);
-      if (!isFromTerminal) child.kill(signal);
+      // On Windows every signal comes from the console, and `kill` would end the child at once.
+      if (!isFromTerminal && !isWindows) child.kill(signal);
     });
   }
   // npm passes a SIGTERM to the shell between us, which dies of it without a word: nobody is left
@@ -249,7 +253,10 @@ function step(text, work) {
 function npm(args, cwd = root) {
   // `npm pack --dry-run` passes its option on.
   const always = ['--no-dry-run', '--no-audit', '--no-fund', '--loglevel=error'];
-  return quietly('npm', [...args, ...always], { cwd, shell: isWindows });
+  const words = [...args, ...always];
+  // On Windows npm is a script for the shell, and Node.js warns of a shell with a list of words.
+  if (isWindows) return quietly(`npm ${words.join(' ')}`, [], { cwd, shell: true });
+  return quietly('npm', words, { cwd });
 }
 
 /**

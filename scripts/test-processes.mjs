@@ -58,13 +58,14 @@ export function testFiles() {
 /**
  * The test files in a folder. One that is named without `src` or `test` is looked for in both.
  *
+ * @param {readonly string[]} files
  * @param {string} folder
  */
-export function testFilesIn(folder) {
+export function filesInFolder(files, folder) {
   const prefixes = ['', 'src', 'test'].map((top) =>
     path.posix.join(top, ...folder.split(path.sep), '/'),
   );
-  return testFiles().filter((file) => prefixes.some((prefix) => file.startsWith(prefix)));
+  return files.filter((file) => prefixes.some((prefix) => file.startsWith(prefix)));
 }
 
 /**

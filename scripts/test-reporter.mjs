@@ -125,7 +125,8 @@ function isOfParts(error) {
  * @param {string} name
  */
 function patternOf(name) {
-  return `--test-name-pattern='^${name.replaceAll(/[^\w ,:;-]/gu, '.')}$'`;
+  const quote = process.platform === 'win32' ? '"' : "'";
+  return `--test-name-pattern=${quote}^${name.replaceAll(/[^\w ,:;-]/gu, '.')}$${quote}`;
 }
 
 /**

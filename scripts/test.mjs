@@ -4,14 +4,14 @@
 // size (`test/support/test-size.ts`), from a new seed each time.
 
 import process from 'node:process';
-import { become, build, install, note } from './bootstrap.mjs';
+import { become, build, install, nodePath, note } from './bootstrap.mjs';
 import {
+  filesInFolder,
   isSlowFile,
   needBuild,
   slowMark,
   slowTestCount,
   testFiles,
-  testFilesIn,
   testProcesses,
 } from './test-processes.mjs';
 import { prepareRunner, watchdogOption } from './test-runner.mjs';
@@ -34,19 +34,25 @@ if (isSoak) {
   );
 }
 
-const areFolders = patterns.length > 0 && patterns.every((each) => testFilesIn(each).length > 0);
+const allFiles = testFiles();
+const found = patterns.map((pattern) => ({ pattern, files: filesInFolder(allFiles, pattern) }));
+const areFolders = found.length > 0 && found.every(({ files }) => files.length > 0);
 const named = [
-  ...new Set(patterns.flatMap((each) => (testFilesIn(each).length > 0 ? testFilesIn(each) : each))),
+  ...new Set(found.flatMap(({ pattern, files }) => (files.length > 0 ? files : pattern))),
 ];
 
 if (areFolders && !needBuild(named)) install();
 else build();
+// Where the packaged Node.js cannot run, as on Alpine, the system's may be 22. It has neither
+// `using` nor a place for the watchdog, and its time limit is that of a whole process.
+const isNode22 = nodePath() === process.execPath && process.versions.node.startsWith('22.');
+const usualTimeoutMs = isNode22 ? 600_000 : undefined;
 become([
   ...prepareRunner(
-    isSoak ? 7_200_000 : undefined,
+    isSoak ? 7_200_000 : usualTimeoutMs,
     isQuick ? './scripts/test-reporter.mjs' : 'spec',
   ),
-  watchdogOption,
+  isNode22 ? '--import=./test/support/using-declarations.ts' : watchdogOption,
   ...options,
   ...selection(),
 ]);
@@ -54,10 +60,10 @@ become([
 function selection() {
   if (areFolders) return testProcesses(named, 'folders');
   if (patterns.length > 0) return named;
-  if (!isQuick) return testProcesses(testFiles(), 'all');
-  const files = testFiles().filter((file) => !isSlowFile(file));
+  if (!isQuick) return testProcesses(allFiles, 'all');
+  const files = allFiles.filter((file) => !isSlowFile(file));
   const testCount = files.reduce((sum, file) => sum + slowTestCount(file), 0);
-  const fileCount = testFiles().length - files.length;
+  const fileCount = allFiles.length - files.length;
   note(`left out: ${testCount} slow tests and ${fileCount} slow files; npm run test:all runs them`);
   return [`--test-skip-pattern=${slowMark.source}`, ...testProcesses(files, 'quick')];
 }

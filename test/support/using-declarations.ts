@@ -1,5 +1,5 @@
 // Node.js 22 cannot parse `using`, with which the tests close what they open. There
-// `scripts/test-all.ts` loads this file with --import, which rewrites the files that have one. The
+// the test scripts load this file with --import, which rewrites the files that have one. The
 // package needs nothing like it: the compiler has rewritten those of its own.
 
 import { readFileSync } from 'node:fs';
