@@ -62,8 +62,13 @@ try {
   }
   if (chosen.includes('pnpm')) await tryPnpm();
   if (chosen.includes('start')) {
-    const programs = { supported: process.execPath, old: installedCommand('node', '20') };
-    for (const [what, problem] of freshCloneProblems(freshClone(), programs)) report(what, problem);
+    const programs = {
+      supported: installedCommand('node', '22.18.0'),
+      old: installedCommand('node', '20'),
+    };
+    // As Git for Windows does by default.
+    const clone = freshClone('--config', 'core.autocrlf=true');
+    for (const [what, problem] of freshCloneProblems(clone, programs)) report(what, problem);
   }
 } finally {
   rmSync(scratch, { recursive: true, force: true });
@@ -110,9 +115,9 @@ function emptyProject(): string {
 }
 
 /** Of the last commit. */
-function freshClone(): string {
+function freshClone(...options: string[]): string {
   const clone = mkdtempSync(path.join(scratch, 'clone-'));
-  run('git', ['clone', '--quiet', root, clone], scratch);
+  run('git', ['clone', '--quiet', ...options, root, clone], scratch);
   return clone;
 }
 

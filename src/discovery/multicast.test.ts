@@ -372,7 +372,10 @@ test('a port that another program has for itself is an error that says so', asyn
     discovery.open(() => {}, contextOf('a')),
     {
       code: 'DISCOVERY_FAILED',
-      message: /UDP port \d+ cannot be bound: .*EADDRINUSE/,
+      message:
+        process.platform === 'win32'
+          ? /UDP port \d+ cannot be bound: .*(?:EACCES|EADDRINUSE)/
+          : /UDP port \d+ cannot be bound: .*EADDRINUSE/,
     },
   );
   await discovery.close();

@@ -15,6 +15,7 @@ import {
 } from 'node:net';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
+import { until } from '../../test/support/until.ts';
 import { isKommanderError } from '../base/errors.ts';
 import type { Clock } from '../ports/clock.ts';
 import { type Frame, Lane } from '../ports/transport.ts';
@@ -113,7 +114,8 @@ rule('a node listens on loopback only, unless it is explicitly insecure', {}, as
   for (const listen of ['0.0.0.0:0', '[::]:0', '192.0.2.1:0', 'example.org:0', '126.0.0.1:0'])
     await assert.rejects(bench.node({ nodeId: 'a', listen }), refusesOption('listen'), listen);
   await bench.node({ nodeId: 'a', listen: 'localhost:0' });
-  await bench.node({ nodeId: 'a', listen: '127.1.2.3:0' });
+  // macOS has only 127.0.0.1.
+  if (process.platform !== 'darwin') await bench.node({ nodeId: 'a', listen: '127.1.2.3:0' });
 });
 
 rule(
@@ -163,6 +165,8 @@ streamRule(
       true,
     );
     await b.until(() => b.items().length === items.length + 1);
+    // Windows may report the end of a write after its arrival.
+    await until(() => told.includes('small'));
     assert.deepEqual(told, ['large', 'small']);
   },
 );

@@ -6,7 +6,6 @@ import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promis
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { fileURLToPath } from 'node:url';
 import type { ObservedEvent } from '../ports/observer.ts';
 import { walContract } from '../testing/contracts/wal/contract.ts';
 import { chooseEngine, type DurableEngineName, durableEngines, durableWal } from './durable.ts';
@@ -82,7 +81,7 @@ test('a new directory gets segment files, and choosing writes nothing', async (t
 test('without the SQLite of Node.js an engine that needs it says so before anything is written', async (t) => {
   const path = await folder(t);
   const program = `
-    const { durableEngines } = await import(${JSON.stringify(fileURLToPath(new URL('durable.ts', import.meta.url)))});
+    const { durableEngines } = await import(${JSON.stringify(import.meta.resolve('./durable.ts'))});
     for (const engine of ['segment', 'sqlite'])
       await durableEngines[engine].wal(${JSON.stringify(join(path, 'new'))}).open().catch((error) => console.log(error.code, error.message));`;
   const flags = ['--no-experimental-sqlite', '--input-type=module', '--eval', program];

@@ -7,6 +7,7 @@ import { cp, mkdtemp, readdir, readFile, rm, stat, truncate, writeFile } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { lacks } from '../../test/support/needs.ts';
 import { batchOf, entriesFrom } from '../../test/support/sqlite-files.ts';
 import { seedsOf } from '../../test/support/test-size.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
@@ -105,7 +106,9 @@ async function libraryWith(
   };
 }
 
-test('a store of several runs has one row per run, and one per record', async () => {
+test('a store of several runs has one row per run, and one per record', {
+  skip: lacks('RocksDB'),
+}, async () => {
   await inDirectory(async (path) => {
     const rows: RocksDbOperation[] = [];
     const library = await libraryWith((handle) => ({
@@ -184,7 +187,9 @@ test('after a failed write the store stays failed, and nothing is retried (slow)
   });
 });
 
-test('if the library cannot read, the store fails instead of returning wrong data', async () => {
+test('if the library cannot read, the store fails instead of returning wrong data', {
+  skip: lacks('RocksDB'),
+}, async () => {
   await inDirectory(async (path) => {
     await writeThreeRuns(path);
     let reads = 0;
@@ -226,7 +231,9 @@ test('a missing package is named together with the command that installs it', as
   });
 });
 
-test('a damaged payload is found when it is read, with partition and index', async () => {
+test('a damaged payload is found when it is read, with partition and index', {
+  skip: lacks('RocksDB'),
+}, async () => {
   await inDirectory(async (path) => {
     await writeThreeRuns(path);
     await tamper(path, { key: runKey(1, 6), value: await flipped(path, runKey(1, 6), -1) });
@@ -486,7 +493,9 @@ test('a log that ends anywhere in its last batch loses that batch and nothing el
   });
 });
 
-test('batches that were never synced may be lost from any point on', async () => {
+test('batches that were never synced may be lost from any point on', {
+  skip: lacks('RocksDB'),
+}, async () => {
   await inDirectory(async (path) => {
     await writeSingles(path, { synced: 10, last: 20 });
     await damageLog(path, 12);
@@ -496,7 +505,9 @@ test('batches that were never synced may be lost from any point on', async () =>
   });
 });
 
-test('the mark of another store in a payload proves nothing', async () => {
+test('the mark of another store in a payload proves nothing', {
+  skip: lacks('RocksDB'),
+}, async () => {
   await inDirectory(async (path) => {
     const identity = 'f00d0000-0000-4000-8000-000000000000';
     const mark = encodeBatchMark({ identity, batchNumber: 1_000, syncedBatch: 999 });
@@ -570,7 +581,9 @@ test('a store whose log is missing is refused (slow)', async () => {
   });
 });
 
-test('compaction removes the rows of runs that it has passed, and truncation those it replaces', async () => {
+test('compaction removes the rows of runs that it has passed, and truncation those it replaces', {
+  skip: lacks('RocksDB'),
+}, async () => {
   await inDirectory(async (path) => {
     await writeThreeRuns(path);
     const wal = rocksdbWal({ path });

@@ -2,7 +2,6 @@
 
 import assert from 'node:assert/strict';
 import { chmod } from 'node:fs/promises';
-import process from 'node:process';
 import { test } from 'node:test';
 import { recordName } from '../../src/backup/format.ts';
 import { storeFailed } from '../../src/backup/objects.ts';
@@ -10,6 +9,7 @@ import { encryptedStore } from '../../src/backup/stores/encryption.ts';
 import { openSource } from '../../src/offline/backup/open-backup.ts';
 import { checkBackup, listBackup } from '../../src/offline/backup/restorable-times.ts';
 import { memoryStore } from '../support/memory-store.ts';
+import { lacks } from '../support/needs.ts';
 import { newScript, restoredCount, scriptedShipper } from '../support/scripted-backup.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -89,7 +89,7 @@ test('below damaged newest records, a restore names the last sound cut, also wit
 });
 
 test('a directory that may not be read is not called empty', {
-  skip: process.getuid?.() === 0 && 'root may read all',
+  skip: lacks('POSIX', 'a user other than root'),
 }, async (t) => {
   const from = temporaryDirectory(t);
   await chmod(from, 0);

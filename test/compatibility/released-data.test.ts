@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { existsSync, globSync } from 'node:fs';
+import { existsSync, globSync, readFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -65,7 +65,9 @@ for (const [name, check] of Object.entries(checks)) {
   const mark = quickNames.includes(name) ? '' : ' (slow)';
   test(`what a release stored in ${name} opens whole, and takes new writes${mark}`, async (t) => {
     const directory = temporaryDirectory(t);
-    execFileSync('tar', ['xJf', join(fixtures, `${name}.tar.xz`), '-C', directory]);
+    // The tar of Git for Windows would take the drive in a path for a host.
+    const input = readFileSync(join(fixtures, `${name}.tar.xz`));
+    execFileSync('tar', ['xJf', '-'], { cwd: directory, input });
     // The later archives have a folder of their own name.
     const inner = join(directory, basename(name));
     await check(t, existsSync(inner) ? inner : directory);

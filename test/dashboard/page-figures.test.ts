@@ -8,6 +8,7 @@ import { batchConcurrency, runBatch } from '../../src/dashboard/batch.ts';
 import { Refusal } from '../../src/dashboard/requests.ts';
 import { restoreCommand, timeRangeAt, timeRangesOf } from '../../src/dashboard/restorable.ts';
 import { timeScaleOf } from '../../src/dashboard/time-scale.ts';
+import { lacks } from '../support/needs.ts';
 
 test('any text comes out of an address as it went in', () => {
   for (const text of ['a/b', '..', '50%', '%2F', 'a?b=c&d#e', ' ü 🎉+', '<b>"\n']) {
@@ -110,7 +111,7 @@ test('the ends of a gap can be restored, and nothing before the first recovery p
   );
 });
 
-test('the place of a backup is one word of its command', () => {
+test('the place of a backup is one word of its command', { skip: lacks('POSIX') }, () => {
   assert.match(
     restoreCommand("/mnt/ada's $HOME", 0),
     /--from '\/mnt\/ada'\\''s \$HOME' --at 1970-/,

@@ -11,6 +11,7 @@ import { deployedOptions } from '../../examples/blog/settings.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
 import { httpSecurityOf, nodeSecurityOf } from '../../src/server/serve/security.ts';
 import { fakeService, openFakeApi } from '../server/fake-node.ts';
+import { lacks } from '../support/needs.ts';
 import type { Environment } from './container.ts';
 import { checkHeap, heapLimitCode } from './heap.ts';
 import { imageEnvironment } from './image.ts';
@@ -103,7 +104,9 @@ test('every recipe has a memory limit, and leaves the heap to the same option of
   }
 });
 
-test('the option of the image gives the heap three quarters of the memory', async () => {
+test('the option of the image gives the heap three quarters of the memory', {
+  skip: lacks('Linux'),
+}, async () => {
   const option = `NODE_OPTIONS=${imageEnvironment().NODE_OPTIONS}`;
   const heapBytes = Number(await run('env', option, process.execPath, '-p', heapLimitCode));
   checkHeap(heapBytes, Math.min(process.constrainedMemory() || totalmem(), totalmem()));

@@ -3,7 +3,7 @@
 // examples compile by examples.test.ts.
 
 import assert from 'node:assert/strict';
-import { existsSync, globSync } from 'node:fs';
+import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
 import { isErrorCode } from '../../src/base/errors.ts';
@@ -22,7 +22,15 @@ import { securityOptionTables } from '../../src/transport/security/security-opti
 import { handshakeHeaders } from '../../src/transport/stream/grpc-framing.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { KeyKind } from '../../src/wal/rocksdb/keys.ts';
-import { fencesOf, guides, isInstalledOrBuilt, linksOf, read, root } from '../support/pages.ts';
+import {
+  fencesOf,
+  filesLike,
+  guides,
+  isInstalledOrBuilt,
+  linksOf,
+  read,
+  root,
+} from '../support/pages.ts';
 
 test('every mark of a fence in the guides is one that is understood', () => {
   const strange = guides.flatMap((guide) =>
@@ -43,9 +51,7 @@ test('every relative link of the documentation leads to a file and a heading tha
     'ARCHITECTURE.md',
     'CONTRIBUTING.md',
     'SECURITY.md',
-    ...globSync('{docs,examples}/**/*.md', { cwd: root }).filter(
-      (page) => !isInstalledOrBuilt(page),
-    ),
+    ...filesLike('{docs,examples}/**/*.md').filter((page) => !isInstalledOrBuilt(page)),
   ];
   assert.ok(pages.length > 10, 'the pages are found at all');
   const dead = pages.flatMap((page) =>
@@ -58,7 +64,7 @@ test('every relative link of the documentation leads to a file and a heading tha
 });
 
 test('every page and heading of the documentation that the code cites exists', () => {
-  const files = globSync('{src,scripts,benchmarks,proto}/**/*.{ts,proto}', { cwd: root });
+  const files = filesLike('{src,scripts,benchmarks,proto}/**/*.{ts,proto}');
   const cited = files.flatMap((file) => read(file).match(/\bdocs\/[\w/-]+\.md(?:#[\w-]+)?/g) ?? []);
   assert.ok(cited.length > 20, 'the citations are found');
   assert.deepEqual(
@@ -75,9 +81,7 @@ test('a reader who follows links from the README comes to every page', () => {
       if (target.endsWith('.md') && existsSync(path.join(root, target))) found.add(target);
     }
   }
-  const pages = globSync('{docs,examples}/**/*.md', { cwd: root }).filter(
-    (page) => !isInstalledOrBuilt(page),
-  );
+  const pages = filesLike('{docs,examples}/**/*.md').filter((page) => !isInstalledOrBuilt(page));
   assert.deepEqual(
     pages.filter((page) => !found.has(page)),
     [],
@@ -86,7 +90,7 @@ test('a reader who follows links from the README comes to every page', () => {
 
 test('the page about troubleshooting names log events and error codes that exist', () => {
   const page = read('docs/operate/troubleshooting.md');
-  const sources = globSync('src/{node,server,transport,discovery}/**/*.ts', { cwd: root });
+  const sources = filesLike('src/{node,server,transport,discovery}/**/*.ts');
   const source = sources.map(read).join('');
   const names = [...page.matchAll(/`([a-z]+(?:-[a-z]+)+)`/g)].map(([, name = '']) => name);
   assert.ok(names.length > 10, 'the page has events');
@@ -161,9 +165,7 @@ test('the page about security has every option of every mode, every flag of the 
     const flag = value.isSecret ? variableOf(name) : flagOf(name);
     assert.ok(page.includes(`\`${flag}\``), flag);
   }
-  const sources = globSync('src/{server,http,transport,net}/**/*.ts', { cwd: root })
-    .map(read)
-    .join('');
+  const sources = filesLike('src/{server,http,transport,net}/**/*.ts').map(read).join('');
   const events = [...rowsOf(section(page, '## Changes while the nodes run')).keys()];
   assert.ok(events.length > 5, 'the page has events');
   for (const event of events) assert.ok(sources.includes(`'${event}'`), event);

@@ -2,11 +2,10 @@
 // to compile it from Git.
 
 import assert from 'node:assert/strict';
-import { globSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { test } from 'node:test';
 import { readmeCommand, readmeExamples } from '../support/packed-package.ts';
-import { read, root } from '../support/pages.ts';
+import { filesLike, read } from '../support/pages.ts';
 
 interface LockedPackage {
   readonly dev?: boolean;
@@ -40,9 +39,7 @@ test('pages and messages name the versions of Node.js that the package admits', 
     (line) => !semver.satisfies(`${line}.0.0`, engines.node),
   );
   const wanted = `Node.js ${major}.${minor} or newer (not ${excluded.join(' or ')})`;
-  const named = globSync(['README.md', 'docs/**/*.md', 'src/wal/directory/node-sqlite.ts'], {
-    cwd: root,
-  })
+  const named = filesLike(['README.md', 'docs/**/*.md', 'src/wal/directory/node-sqlite.ts'])
     .map((file) => ({ file, text: read(file).replaceAll('\n', ' ') }))
     .flatMap(({ file, text }) =>
       [...text.matchAll(/Node\.js 22\.\d+ or newer(?: \(.*?\))?/g)].map(([said]) => ({

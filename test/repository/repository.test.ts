@@ -6,6 +6,7 @@ import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { parse } from 'yaml';
+import { lacks } from '../support/needs.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const root = join(import.meta.dirname, '../..');
@@ -27,7 +28,7 @@ test('the workflow of GitHub has a job for every part of CI', () => {
 });
 
 test('CI fails if a program that tests need cannot be installed (slow)', {
-  skip: process.platform !== 'linux' && 'CI runs on Linux',
+  skip: lacks('Linux'),
 }, (t) => {
   // The path has what the script itself uses, and installers that fail.
   const bin = temporaryDirectory(t);

@@ -9,6 +9,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { entryFile, runCommand, startCommand } from '../support/command-line.ts';
+import { lacks } from '../support/needs.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { type FakeService, fakeError, fakeService, openFakeApi } from './fake-node.ts';
 
@@ -21,7 +22,7 @@ async function openFake(t: TestContext): Promise<{ url: string; service: FakeSer
 }
 
 test('output that nobody reads is no failure, and output without room is one (slow)', {
-  skip: process.platform !== 'linux',
+  skip: lacks('Linux'),
 }, () => {
   const words = [process.execPath, entryFile, '--version'];
   const script = '"$@" | true; "$@" > /dev/full; echo $?';

@@ -19,6 +19,7 @@ import { dataNamesIn } from '../../src/wal/directory/ignored-names.ts';
 import { kommander, replaceFile, scratchPath } from '../accidents/means.ts';
 import { testCertificates } from '../support/certificates.ts';
 import { runCommand } from '../support/command-line.ts';
+import { lacks } from '../support/needs.ts';
 import { freePorts } from '../support/ports.ts';
 import { expectWarnings } from '../support/warnings.ts';
 import { ServersInProcess } from './in-process.ts';
@@ -87,7 +88,9 @@ test('before the first start every check has a verdict, silent peers only warn, 
     assert.equal((await runCommand(wordsOf({ ...a, ...wrong }))).code, 2);
 });
 
-test('a directory or a port that the start would refuse fails', async (t) => {
+test('a directory or a port that the start would refuse fails', {
+  skip: lacks('POSIX'),
+}, async (t) => {
   const [a, b] = await pair(t);
   await expect({ ...a, http: a.listen }, /FAILED ports .*in use/);
   mkdirSync(a.data);

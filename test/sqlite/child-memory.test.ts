@@ -7,6 +7,7 @@ import { type TestContext, test } from 'node:test';
 import { readerProgram } from '../../src/sqlite/generated/programs.ts';
 import { containerShares, SqlProcess } from '../../src/sqlite/processes/sql-process.ts';
 import { lowerLimits } from '../support/lower-limits.ts';
+import { lacks } from '../support/needs.ts';
 
 const mib = 1_048_576;
 
@@ -29,7 +30,7 @@ test('a child process gets at most half of the container', async (t) => {
 });
 
 test('a child process ends when the node and its children fill the container', {
-  skip: process.platform !== 'linux',
+  skip: lacks('Linux'),
 }, async (t) => {
   lowerLimits(t, containerShares, { child: 100 });
   await assert.rejects(fillIn(t, 300 * mib), /more than the node has left/);

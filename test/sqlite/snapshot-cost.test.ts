@@ -5,7 +5,6 @@ import assert from 'node:assert/strict';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import process from 'node:process';
 import { after, test } from 'node:test';
 import { defineMachine } from '../../src/index.ts';
 import { isDamage } from '../../src/sqlite/health.ts';
@@ -13,6 +12,7 @@ import { type Database, sqlite } from '../../src/sqlite/index.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
 import { virtualClock } from '../../src/testing/virtual-clock.ts';
 import { loadSqlite } from '../../src/wal/directory/node-sqlite.ts';
+import { lacks } from '../support/needs.ts';
 import { anything, type SqliteReplica, sqliteReplica } from '../support/sqlite-replica.ts';
 
 const root = fs.mkdtempSync(join(tmpdir(), 'kommander-snapshot-cost-'));
@@ -46,7 +46,7 @@ function transferred(): number[] {
   return [...text.matchAll(/^[rw]char: (\d+)/gm)].map(([, byteCount]) => Number(byteCount));
 }
 
-const onLinux = { skip: process.platform !== 'linux' && 'it needs the /proc of Linux' };
+const onLinux = { skip: lacks('Linux') };
 
 for (const hasReader of [false, true])
   test(

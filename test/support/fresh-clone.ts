@@ -1,8 +1,8 @@
 // `npm start` and `npm test` in a fresh clone, in both orders, with a Node.js that is too old for
-// the library, and with a packaged one that cannot run. It needs the registry.
+// the library, with a packaged one that cannot run, and without RocksDB. It needs the registry.
 
 import assert from 'node:assert/strict';
-import { spawnSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { messageOf } from '../../src/base/thrown.ts';
@@ -10,7 +10,7 @@ import { messageOf } from '../../src/base/thrown.ts';
 /**
  * Each step goes on from the one before.
  *
- * @param nodes the programs of a Node.js that the library supports, and of an older one
+ * @param nodes the programs of the oldest Node.js that the library supports, and of an older one
  * @returns what each step checks, and what went wrong
  */
 export function* freshCloneProblems(
@@ -19,8 +19,12 @@ export function* freshCloneProblems(
 ): Generator<[string, string | undefined]> {
   const has = (folder: string): boolean => existsSync(path.join(clone, 'node_modules', folder));
   const start = (node: string): string => npm(clone, node, 'start -- --seconds 1 --clients 1');
-  const test = (node: string): string => npm(clone, node, 'test -- src/time/hybrid-clock.test.ts');
+  const test = (node: string, words: string): string => npm(clone, node, `test -- ${words}`);
   const steps = {
+    'Git has changed the line ends of no file'() {
+      const files = execFileSync('git', ['ls-files', '--eol'], { cwd: clone, encoding: 'utf8' });
+      assert.equal(/^i\/(\S+) +w\/(?!\1 ).*/m.exec(files)?.[0], undefined);
+    },
     'npm start installs neither tools nor a Node.js, and says what it does'() {
       assert.match(start(nodes.supported), /installing .* compiling /s);
       assert.deepEqual(['node', 'node-22', '@biomejs', '.cache'].filter(has), []);
@@ -30,7 +34,7 @@ export function* freshCloneProblems(
       assert.doesNotMatch(start(nodes.old), /installing|downloading/);
     },
     'npm test works after npm start, and the reverse'() {
-      test(nodes.old);
+      test(nodes.old, 'time');
       assert.deepEqual(['node/bin/node', 'node-22/bin/node', '.cache'].map(has), [
         true,
         true,
@@ -38,7 +42,7 @@ export function* freshCloneProblems(
       ]);
       assert.doesNotMatch(start(nodes.old), /installing|downloading/);
     },
-    "both use the system's Node.js if the packaged one cannot run"() {
+    "both use the system's Node.js if the packaged one cannot run, and need no RocksDB"() {
       // The next installation then leaves a program that fails, as on a system with an old glibc.
       const shell = path.join(clone, 'breaking-shell');
       const breaking = `[ "$npm_package_name" = node ] || exec sh "$@"
@@ -47,7 +51,9 @@ export function* freshCloneProblems(
       rmSync(path.join(clone, 'node_modules'), { recursive: true });
       npm(clone, nodes.supported, 'run build', { npm_config_script_shell: shell });
       assert.equal(spawnSync(path.join(clone, 'node_modules/node/bin/node')).status, 1);
-      assert.doesNotMatch(test(nodes.supported) + start(nodes.supported), /installing|downloading/);
+      rmSync(path.join(clone, 'node_modules/@nxtedition/rocksdb'), { recursive: true });
+      const tested = test(nodes.supported, 'src/wal --test-skip-pattern=[(]slow[)]');
+      assert.doesNotMatch(tested + start(nodes.supported), /installing|downloading/);
     },
   };
   for (const [what, check] of Object.entries(steps)) {

@@ -14,11 +14,8 @@ import { quickStart } from './quick-start.ts';
 export const root: string = path.join(import.meta.dirname, '../..');
 
 /** The pages that teach: all but the reference and the internals. */
-export const guides: readonly string[] = globSync(
+export const guides: readonly string[] = filesLike(
   'docs/{start,build,low-level,server,operate}/*.md',
-  {
-    cwd: root,
-  },
 ).sort();
 
 const firstPage = 'docs/start/first-service.md';
@@ -35,6 +32,11 @@ export interface Fence {
   /** What stands behind the language. */
   readonly mark: string;
   readonly text: string;
+}
+
+/** From the root, and with `/` on every platform. */
+export function filesLike(pattern: string | string[]): string[] {
+  return globSync(pattern, { cwd: root }).map((file) => file.replaceAll(path.sep, '/'));
 }
 
 export function read(file: string): string {

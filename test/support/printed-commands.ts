@@ -27,6 +27,7 @@ export function printedCommands(names: readonly string[]): PrintedCommand[] {
   );
   const files = readdirSync(sourceFolder, { recursive: true, encoding: 'utf8' });
   return files
+    .map((file) => file.replaceAll('\\', '/'))
     .filter((file) => file.endsWith('.ts') && !passedOver.test(file))
     .flatMap((file) => {
       const source = readFileSync(new URL(file, sourceFolder), 'utf8');

@@ -5,6 +5,7 @@ import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { readFileSync, rmSync, statSync, symlinkSync, unlinkSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
+import { lacks } from '../../../test/support/needs.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { type CertificateOrder, writeCertificates } from './certificates.ts';
@@ -132,7 +133,9 @@ test('a bad value and files that do not fit together are refused by name', async
   await refused({}, /a\.pem was not signed by/);
 });
 
-test('what could not be written is written by the next try', async (t) => {
+test('what could not be written is written by the next try', {
+  skip: lacks('symbolic links'),
+}, async (t) => {
   const directory = temporaryDirectory(t);
   const order: CertificateOrder = { directory, nodes: ['a'], hosts };
   const obstacle = path.join(directory, 'ca.pem');

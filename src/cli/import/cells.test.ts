@@ -239,7 +239,7 @@ test('a file that quotes its numbers keeps its apostrophes', async () => {
 });
 
 for (const [file, reason] of [
-  ['id,day\n\\N,\\N\n', /line 2: .*column day: give --null '\\N'/],
+  ['id,day\n\\N,\\N\n', /line 2: .*column day: give --null (['"])\\N\1/],
   ['id,name\nNULL,NULL\n', /line 2: .*give --null NULL if/],
   ['id,name\n"NULL","NULL"\n', /line 2: "NULL" does not fit the column id/],
   ['id\tname\n1\ta\\nb\n', /line 2: .*Give --format text/],

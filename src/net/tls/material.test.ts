@@ -26,6 +26,7 @@ import {
   type Server as TlsServer,
 } from 'node:tls';
 import { writeSelfSigned } from '../../../test/support/certificates.ts';
+import { lacks } from '../../../test/support/needs.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { writeCertificates } from '../../cli/certificates/certificates.ts';
 import type { ObservedEvent } from '../../ports/observer.ts';
@@ -387,7 +388,9 @@ test("a new file with another node's certificate is not used", async (t) => {
   assert.match(String(problem?.fields.message), /belongs to b, .* and not to this node/);
 });
 
-test('a directory that is replaced through its symbolic link is noticed, as in Kubernetes', async (t) => {
+test('a directory that is replaced through its symbolic link is noticed, as in Kubernetes', {
+  skip: lacks('POSIX'),
+}, async (t) => {
   const directory = temporaryDirectory(t);
   for (const version of ['1', '2']) {
     const target = path.join(directory, version);

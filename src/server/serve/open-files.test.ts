@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { test } from 'node:test';
+import { lacks } from '../../../test/support/needs.ts';
 import { connectionShares, openFilesMax } from './open-files.ts';
 
 test('connections leave files for the log store, however few there are', () => {
@@ -12,7 +13,7 @@ test('connections leave files for the log store, however few there are', () => {
   assert.deepEqual(connectionShares(64), { http: 8, node: 8 });
 });
 
-test('the limit is that of the shell', { skip: process.platform !== 'linux' }, () => {
+test('the limit is that of the shell', { skip: lacks('Linux') }, () => {
   const limit = execFileSync('sh', ['-c', 'ulimit -n'], { encoding: 'utf8' }).trim();
   assert.equal(openFilesMax(), limit === 'unlimited' ? Number.POSITIVE_INFINITY : Number(limit));
 });

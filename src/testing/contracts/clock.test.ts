@@ -16,10 +16,12 @@ import { type ClockSubject, clockContract } from './clock.ts';
 /** The real clock; its input are bytes on a socket, which are there when `write` returns. */
 async function realSubject(): Promise<ClockSubject> {
   const folder = await mkdtemp(path.join(tmpdir(), 'clock-'));
+  // Windows has named pipes instead.
+  const address = path.join(process.platform === 'win32' ? '\\\\?\\pipe' : '', folder, 'socket');
   const server = createServer();
   const accepted = new Promise<Socket>((resolve) => server.once('connection', resolve));
-  await new Promise<void>((resolve) => server.listen(path.join(folder, 'socket'), resolve));
-  const sender = connect(path.join(folder, 'socket'));
+  await new Promise<void>((resolve) => server.listen(address, resolve));
+  const sender = connect(address);
   const receiver = await accepted;
   return {
     clock: systemClock,

@@ -18,6 +18,7 @@ import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { connect as connectTls } from 'node:tls';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
+import { until } from '../../../test/support/until.ts';
 import { writeCertificates } from '../../cli/certificates/certificates.ts';
 import type { NodeCalls } from '../../ports/calls.ts';
 import { Lane } from '../../ports/transport.ts';
@@ -284,8 +285,13 @@ test('a caller that violates HTTP/2 is disconnected and counted', {
   // Longer than any frame that was agreed on.
   socket.write(Buffer.concat([http2Preface, emptySettings, Buffer.alloc(9, 0xff)]));
   await closed;
-  const { peersMalformed, connectionsDropped } = target.transport.stats();
-  assert.equal(peersMalformed + connectionsDropped, 1);
+  const counted = (): number => {
+    const { peersMalformed, connectionsDropped } = target.transport.stats();
+    return peersMalformed + connectionsDropped;
+  };
+  // On Windows the caller may see the end first.
+  await until(() => counted() > 0);
+  assert.equal(counted(), 1);
 });
 
 test('the requests that wait for a missing one are bounded in bytes', {

@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { inspect } from 'node:util';
+import { lacks } from '../../../test/support/needs.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import type { ObservedEvent } from '../../ports/observer.ts';
@@ -207,7 +208,9 @@ test('a file that is being written is used once it stops changing', async (t) =>
   assert.deepEqual(events, []);
 });
 
-test('a symbolic link with a new target is a change, as in Kubernetes', async (t) => {
+test('a symbolic link with a new target is a change, as in Kubernetes', {
+  skip: lacks('POSIX'),
+}, async (t) => {
   const directory = temporaryDirectory(t);
   for (const [version, secret] of [
     ['..1', first],
@@ -227,9 +230,7 @@ test('a symbolic link with a new target is a change, as in Kubernetes', async (t
   assert.deepEqual(textsOf(ring), [second]);
 });
 
-const skip = process.platform === 'win32' && 'Windows has no such modes';
-
-test('a file that other users can read is reported once', { skip }, async (t) => {
+test('a file that other users can read is reported once', { skip: lacks('POSIX') }, async (t) => {
   const { file, events, look } = await follow(t, first);
   for (const mode of [0o640, 0o600, 0o604]) {
     chmodSync(file, mode);

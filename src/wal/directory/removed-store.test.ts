@@ -7,6 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { lacks } from '../../../test/support/needs.ts';
 import { batchOf, entriesFrom } from '../../../test/support/sqlite-files.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import { durableEngines } from '../durable.ts';
@@ -14,7 +15,9 @@ import { durableEngines } from '../durable.ts';
 for (const [name, { wal: walIn }] of Object.entries(durableEngines)) {
   for (const isMadeAgain of [false, true]) {
     const again = isMadeAgain ? ' and made again' : '';
-    test(`${name}: a store whose directory is removed${again} soon stops acknowledging writes`, async () => {
+    test(`${name}: a store whose directory is removed${again} soon stops acknowledging writes`, {
+      skip: lacks('POSIX', name === 'rocksdb' && 'RocksDB'),
+    }, async () => {
       const parent = await mkdtemp(join(tmpdir(), 'kommander-removed-'));
       const path = join(parent, 'store');
       const wal = walIn(path);

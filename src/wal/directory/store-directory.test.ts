@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import { chmod, mkdir, readdir, readFile, rm, symlink, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { lacks } from '../../../test/support/needs.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { dataNamesIn } from './ignored-names.ts';
 import { claimStoreDirectory, readStoreFormat } from './store-directory.ts';
@@ -58,7 +59,9 @@ for (const name of ['state', 'snapshots', 'evidence'])
     assert.deepEqual(await readStoreFormat(path), format);
   });
 
-test('another empty folder, or a file or a dead link named state, is not a volume of the node', async (t) => {
+test('another empty folder, or a file or a dead link named state, is not a volume of the node', {
+  skip: lacks('symbolic links'),
+}, async (t) => {
   const path = await folder(t);
   await mkdir(join(path, 'photos'));
   await writeFile(join(path, 'state'), '');
@@ -109,7 +112,9 @@ test('a store of another engine is refused with the option that opens it', async
   assert.match(await readFile(join(path, 'KOMMANDER'), 'utf8'), /segment/);
 });
 
-test('a link to a directory is followed; one to a volume that is not there says so', async (t) => {
+test('a link to a directory is followed; one to a volume that is not there says so', {
+  skip: lacks('symbolic links'),
+}, async (t) => {
   const path = await folder(t);
   await mkdir(join(path, 'volume'));
   await symlink(join(path, 'volume'), join(path, 'data'));
@@ -122,7 +127,9 @@ test('a link to a directory is followed; one to a volume that is not there says 
   });
 });
 
-test('a path that the system does not take is a typed error that says why', async (t) => {
+test('a path that the system does not take is a typed error that says why', {
+  skip: lacks('POSIX'),
+}, async (t) => {
   const path = await folder(t);
   const long = join(path, ...Array.from({ length: 40 }, () => 'x'.repeat(200)));
   await assert.rejects(claimStoreDirectory(long, format), {
@@ -137,7 +144,7 @@ test('a path that the system does not take is a typed error that says why', asyn
 });
 
 test('a relative path below a working directory that was removed is refused at once', {
-  skip: process.platform !== 'linux',
+  skip: lacks('Linux'),
 }, async (t) => {
   const before = process.cwd();
   t.after(() => process.chdir(before));

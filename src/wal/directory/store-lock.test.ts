@@ -8,12 +8,14 @@ import { readFileSync, utimesSync } from 'node:fs';
 import { join } from 'node:path';
 import process from 'node:process';
 import { type TestContext, test } from 'node:test';
+import { lacks } from '../../../test/support/needs.ts';
 import { inDirectory } from '../../../test/support/sqlite-files.ts';
 import type { Wal } from '../../ports/wal.ts';
 import { durableEngines } from '../durable.ts';
 import { isSocketTaken, tryTakeSocket } from './lock-socket.ts';
 
-const skip = process.platform !== 'linux' && 'only Linux tells a process about its locks';
+// Only Linux tells a process about its locks.
+const skip = lacks('Linux');
 const batch = { writes: [], meta: new Map([['note', new Uint8Array(1)]]), sync: true };
 
 /**
@@ -55,14 +57,17 @@ function afterDrop(
 }
 
 for (const [name, { wal: walIn }] of Object.entries(durableEngines)) {
-  test(`${name}: a dropped lock is taken again, and the socket stands in for it`, { skip }, (t) =>
-    afterDrop(t, walIn, async (wal, lockFile, path) => {
-      assert.equal(await tryTakeSocket(path), undefined);
-      assert.equal(await isSocketTaken(path), true);
-      await wal.write(batch);
-      assert.equal(tryToLock(lockFile), 'refused');
-      await wal.write(batch);
-    }),
+  test(
+    `${name}: a dropped lock is taken again, and the socket stands in for it`,
+    { skip: lacks('Linux', name === 'rocksdb' && 'RocksDB') },
+    (t) =>
+      afterDrop(t, walIn, async (wal, lockFile, path) => {
+        assert.equal(await tryTakeSocket(path), undefined);
+        assert.equal(await isSocketTaken(path), true);
+        await wal.write(batch);
+        assert.equal(tryToLock(lockFile), 'refused');
+        await wal.write(batch);
+      }),
   );
 }
 

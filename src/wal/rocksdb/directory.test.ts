@@ -5,6 +5,7 @@ import { mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promise
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { lacks } from '../../../test/support/needs.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import { rocksdbWal } from '../rocksdb.ts';
 
@@ -29,7 +30,9 @@ async function rejectsOpen(path: string, code: 'WAL_VERSION'): Promise<void> {
   assert.ok(isKommanderError(thrown, code), `${code}: ${String(thrown)}`);
 }
 
-test('the directory is made with its parents, for its owner only', async () => {
+test('the directory is made with its parents, for its owner only', {
+  skip: lacks('RocksDB'),
+}, async () => {
   await inDirectory(async (path) => {
     const nested = join(path, 'a', 'b');
     const wal = rocksdbWal({ path: nested });
@@ -40,7 +43,9 @@ test('the directory is made with its parents, for its owner only', async () => {
   });
 });
 
-test('a directory with other content is refused and not changed', async () => {
+test('a directory with other content is refused and not changed', {
+  skip: lacks('RocksDB'),
+}, async () => {
   await inDirectory(async (path) => {
     await writeFile(join(path, 'letter.txt'), 'dear');
     await rejectsOpen(path, 'WAL_VERSION');
@@ -48,7 +53,9 @@ test('a directory with other content is refused and not changed', async () => {
   });
 });
 
-test('a store of another engine or of a newer version is refused', async () => {
+test('a store of another engine or of a newer version is refused', {
+  skip: lacks('RocksDB'),
+}, async () => {
   await inDirectory(async (path) => {
     const wal = rocksdbWal({ path });
     await wal.open();
@@ -71,7 +78,9 @@ test('a store of another engine or of a newer version is refused', async () => {
   });
 });
 
-test('creating a directory continues after an interruption', async () => {
+test('creating a directory continues after an interruption', {
+  skip: lacks('RocksDB'),
+}, async () => {
   await inDirectory(async (path) => {
     await writeFile(join(path, 'KOMMANDER.draft'), 'komm');
     const wal = rocksdbWal({ path });

@@ -6,6 +6,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { lacks } from '../../../test/support/needs.ts';
 import type { WalBatch } from '../../ports/wal.ts';
 import { EntryKind } from '../../raft/types.ts';
 import { laidOut, numbered } from '../../testing/contracts/wal/model.ts';
@@ -20,7 +21,9 @@ function batchOf(index: number, term: number, count: number): WalBatch {
   return { writes, meta: new Map(), sync: true };
 }
 
-test('a log that is whole before and after a write is never damaged while it is written', async () => {
+test('a log that is whole before and after a write is never damaged while it is written', {
+  skip: lacks('RocksDB'),
+}, async () => {
   const path = await mkdtemp(join(tmpdir(), 'kommander-wal-'));
   const real = await importRocksDb();
   const begun = Promise.withResolvers<void>();

@@ -1,6 +1,7 @@
 // On which machines RocksDB is used, and the error on the others.
 
 import assert from 'node:assert/strict';
+import { existsSync } from 'node:fs';
 import { test } from 'node:test';
 import { checkRocksDb, type Machine, rocksDbObstacle, thisMachine } from './machine.ts';
 
@@ -80,5 +81,6 @@ test('where RocksDB is not safe, it opens existing stores but creates no new one
 test('what is known of this machine is what its system says', () => {
   const { platform, architecture, packageBuild } = thisMachine();
   assert.deepEqual([platform, architecture], [process.platform, process.arch]);
-  assert.notEqual(packageBuild, 'missing', 'the development dependencies are installed');
+  const installed = new URL('../../../node_modules/@nxtedition/rocksdb', import.meta.url);
+  assert.equal(packageBuild !== 'missing', existsSync(installed));
 });

@@ -7,6 +7,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { lacks } from '../../../test/support/needs.ts';
 import { KommanderError } from '../../base/errors.ts';
 import type { Wal, WalBatch } from '../../ports/wal.ts';
 import { EntryKind } from '../../raft/types.ts';
@@ -146,7 +147,9 @@ test('a batch that would use the reserve is refused, and nothing is changed (slo
   });
 });
 
-test('a snapshot that would use the reserve is refused, and batches are still accepted', async () => {
+test('a snapshot that would use the reserve is refused, and batches are still accepted', {
+  skip: lacks('RocksDB'),
+}, async () => {
   await inRoom(async (room) => {
     const wal = room.wal();
     await wal.open();
@@ -161,7 +164,9 @@ test('a snapshot that would use the reserve is refused, and batches are still ac
   });
 });
 
-test('the reserve is an option, and what is no number of bytes is refused', async () => {
+test('the reserve is an option, and what is no number of bytes is refused', {
+  skip: lacks('RocksDB'),
+}, async () => {
   await inRoom(async (room) => {
     room.freeBytes = 100;
     const wal = room.wal(0);
@@ -174,7 +179,9 @@ test('the reserve is an option, and what is no number of bytes is refused', asyn
   });
 });
 
-test('after a full disk the store is opened again once there is space, and has all acknowledged batches', async () => {
+test('after a full disk the store is opened again once there is space, and has all acknowledged batches', {
+  skip: lacks('RocksDB'),
+}, async () => {
   await inRoom(async (room) => {
     const wal = room.wal(0);
     await wal.open();
@@ -201,7 +208,9 @@ test('after a full disk the store is opened again once there is space, and has a
   });
 });
 
-test('until the store can be opened again, reads wait and each write tries again', async () => {
+test('until the store can be opened again, reads wait and each write tries again', {
+  skip: lacks('RocksDB'),
+}, async () => {
   await inRoom(async (room) => {
     const wal = room.wal(0);
     await wal.open();
@@ -221,7 +230,9 @@ test('until the store can be opened again, reads wait and each write tries again
   });
 });
 
-test('a store that could not be opened again can be closed, and waiting reads fail', async () => {
+test('a store that could not be opened again can be closed, and waiting reads fail', {
+  skip: lacks('RocksDB'),
+}, async () => {
   await inRoom(async (room) => {
     const wal = room.wal(0);
     await wal.open();
@@ -242,7 +253,9 @@ test('a store that could not be opened again can be closed, and waiting reads fa
   });
 });
 
-test('if a refused batch is found in the store, the store fails permanently', async () => {
+test('if a refused batch is found in the store, the store fails permanently', {
+  skip: lacks('RocksDB'),
+}, async () => {
   for (const isSeenAtOnce of [true, false]) {
     await inRoom(async (room) => {
       const wal = room.wal(0);
@@ -261,7 +274,9 @@ test('if a refused batch is found in the store, the store fails permanently', as
   }
 });
 
-test('if a synced batch is missing after the store is opened again, the store fails permanently', async () => {
+test('if a synced batch is missing after the store is opened again, the store fails permanently', {
+  skip: lacks('RocksDB'),
+}, async () => {
   await inRoom(async (room) => {
     const wal = room.wal(0);
     await wal.open();
@@ -312,7 +327,7 @@ test('if the store has another end after it is opened again, waiting reads fail 
   });
 });
 
-test('a failure while the store is opened again is final', async () => {
+test('a failure while the store is opened again is final', { skip: lacks('RocksDB') }, async () => {
   await inRoom(async (room) => {
     const wal = room.wal(0);
     await wal.open();
@@ -329,7 +344,9 @@ test('a failure while the store is opened again is final', async () => {
   });
 });
 
-test('a file system that cannot say how much room there is fails the store', async () => {
+test('a file system that cannot say how much room there is fails the store', {
+  skip: lacks('RocksDB'),
+}, async () => {
   await inRoom(async (room) => {
     const wal = room.wal();
     await wal.open();
@@ -386,13 +403,18 @@ test('only a failed write can mean a full disk: after a failed sync it is unknow
   }
 });
 
-test('a batch that a node needs to start, vote or lead may use the reserve', async () => {
+test('a batch that a node needs to start, vote or lead may use the reserve', {
+  skip: lacks('RocksDB'),
+}, async () => {
   await inRoom(async (room) => {
     room.freeBytes = 0;
     const wal = room.wal();
     await wal.open();
     const hardState = { term: 1, votedFor: 1, commitIndex: 0 };
-    await wal.write({ ...batchOf({ hardState }), meta: new Map([['fact', new Uint8Array(100)]]) });
+    await wal.write({
+      ...batchOf({ hardState }),
+      meta: new Map([['fact', new Uint8Array(100)]]),
+    });
     await wal.write(batchOf({ ...entries(1, 1, 0).writes[0] }));
     await assert.rejects(wal.write(entries(2, 1, 1)), { code: 'DISK_FULL' });
     await wal.close();

@@ -6,6 +6,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { lacks } from '../../../test/support/needs.ts';
 import { partitionWrite } from '../../node/replica/storage/queue.ts';
 import type { PartitionWrite } from '../../ports/wal.ts';
 import { type Entry, EntryKind, emptyConfState } from '../../raft/types.ts';
@@ -59,7 +60,9 @@ async function reopened(t: TestContext, count: number, bytesOf = (_id: number): 
   return { write, terms };
 }
 
-test('the entries after a base are kept for one read, until the logs change', async (t) => {
+test('the entries after a base are kept for one read, until the logs change', {
+  skip: lacks('RocksDB'),
+}, async (t) => {
   const { write, terms } = await reopened(t, partitionsMin);
   assert.equal(await terms(1, 1), '1,2,3,4 from disk');
   assert.equal(await terms(1), '2,3,4 from memory');

@@ -6,6 +6,7 @@ import { existsSync, symlinkSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { buildSync } from 'esbuild';
+import { lacks } from '../../../test/support/needs.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { inlineSyncBytesMax } from '../files/disk-pace.ts';
 import { importRocksDb, type RocksDbHandle, type RocksDbOperation } from './library.ts';
@@ -34,7 +35,9 @@ async function keysIn(path: string): Promise<number[]> {
   return keys;
 }
 
-test('after one slow sync, batches no longer block the calling thread', async (t) => {
+test('after one slow sync, batches no longer block the calling thread', {
+  skip: lacks('RocksDB'),
+}, async (t) => {
   const path = temporaryDirectory(t);
   const handle = await open(path);
   let nowMs = 0;

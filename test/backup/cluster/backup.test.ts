@@ -334,7 +334,9 @@ test('a place that cannot be written, or has no room, is told with its name', as
   await writeFile(join(path, 'letter'), 'dear');
   await assert.rejects(saveBackup(streamOf(pieces), join(path, 'letter', 'backup')), {
     code: 'INVALID_ARGUMENT',
-    message: /cannot be written to \S+backup: ENOTDIR/,
+    message: new RegExp(
+      `cannot be written to .+backup: ${process.platform === 'win32' ? 'EEXIST' : 'ENOTDIR'}`,
+    ),
   });
   async function* full(): AsyncGenerator<Uint8Array, undefined> {
     yield* pieces.slice(0, 3);

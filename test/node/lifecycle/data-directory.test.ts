@@ -2,7 +2,7 @@
 // such a directory later. The nodes use real files and ports of this machine.
 
 import assert from 'node:assert/strict';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { staticDiscovery } from '../../../src/discovery/static.ts';
 import {
@@ -165,7 +165,10 @@ test('every default gives way to its option', async () => {
   };
   const options = await withDefaults({ data: '/data', ...own });
   for (const [name, value] of Object.entries(own)) assert.equal(Reflect.get(options, name), value);
-  assert.equal((await withDefaults({ data: '/data' })).evidenceDirectory, '/data/evidence');
+  assert.equal(
+    (await withDefaults({ data: '/data' })).evidenceDirectory,
+    resolve('/data/evidence'),
+  );
 });
 
 test('what has no safe default is refused by its name, before anything is opened', async () => {

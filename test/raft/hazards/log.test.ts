@@ -3,12 +3,13 @@
 // buffer afterwards is the caller's business.
 
 import assert from 'node:assert/strict';
-import { globSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
 import type { CommitResult } from '../../../src/node/shared/api/calls.ts';
 import type { PartitionStatus } from '../../../src/node/shared/api/node.ts';
 import { electionMs, type NodeCluster, nodeCluster, text } from '../../support/node-cluster.ts';
+import { filesLike } from '../../support/pages.ts';
 
 function statusOf(cluster: NodeCluster, nodeId: string): PartitionStatus {
   return cluster.node(nodeId).status().partitions[1] ?? assert.fail('there is a partition 1');
@@ -18,7 +19,7 @@ test('only the core changes term, vote, role, leader and commit index', () => {
   const root = path.resolve(import.meta.dirname, '../../..');
   const state =
     /\b(?:raft|raft\.log|log)\.(?:currentTerm|votedFor|role|leader|commitIndex|confState)\s*=[^=]/;
-  const files = globSync('src/**/*.ts', { cwd: root }).filter(
+  const files = filesLike('src/**/*.ts').filter(
     (file) => !file.startsWith('src/raft/') && !file.endsWith('.test.ts'),
   );
   assert.ok(files.length > 80, 'the sources are found');
