@@ -1,4 +1,4 @@
-# The parts of `.ci/run`, each as a job of its own.
+# The parts of `.ci/run`, each as a job of its own, and the quick tests on other platforms.
 name: CI
 
 on:
@@ -50,3 +50,34 @@ jobs:
         with:
           init-shell: none
       - run: .ci/run ${{ matrix.part }}
+
+  platform:
+    name: npm test on ${{ matrix.runner }}
+    runs-on: ${{ matrix.runner }}
+    timeout-minutes: 40
+    strategy:
+      fail-fast: false
+      matrix:
+        runner: [macos-15, windows-2025, ubuntu-24.04-arm]
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 24
+      - run: npm test
+
+  alpine:
+    name: npm test on Alpine
+    runs-on: ubuntu-24.04
+    timeout-minutes: 40
+    container:
+      # The packaged Node.js needs glibc, so the tests run on that of the image.
+      image: node:24-alpine
+      options: --init
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - run: npm test
