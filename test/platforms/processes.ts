@@ -45,7 +45,11 @@ export function start(cwd: string, { words, env }: Platform, line: string): Star
 /** Like `start`, to a successful end. @returns the standard output */
 export async function run(cwd: string, platform: Platform, line: string): Promise<string> {
   const started = start(cwd, platform, line);
-  await waitUntil(`${line} ends`, () => hasEnded(started)).finally(() => started.kill());
+  try {
+    await waitUntil(`${line} ends`, () => hasEnded(started));
+  } finally {
+    await started.kill();
+  }
   assert.equal(started.child.exitCode, 0, transcriptOf(started));
   return started.printed('stdout');
 }
