@@ -26,7 +26,9 @@ import {
 } from './rocksdb/library.ts';
 import { rocksdbWal } from './rocksdb.ts';
 
-walContract({ test: (name, body) => test(`${name} (slow)`, body) }, newPlace, {
+const skip = lacks('RocksDB');
+
+walContract({ test: (name, body) => test(`${name} (slow)`, { skip }, body) }, newPlace, {
   seeds: seedsOf(2, 200),
 });
 
@@ -106,9 +108,7 @@ async function libraryWith(
   };
 }
 
-test('a store of several runs has one row per run, and one per record', {
-  skip: lacks('RocksDB'),
-}, async () => {
+test('a store of several runs has one row per run, and one per record', { skip }, async () => {
   await inDirectory(async (path) => {
     const rows: RocksDbOperation[] = [];
     const library = await libraryWith((handle) => ({
@@ -188,7 +188,7 @@ test('after a failed write the store stays failed, and nothing is retried (slow)
 });
 
 test('if the library cannot read, the store fails instead of returning wrong data', {
-  skip: lacks('RocksDB'),
+  skip,
 }, async () => {
   await inDirectory(async (path) => {
     await writeThreeRuns(path);
@@ -231,9 +231,7 @@ test('a missing package is named together with the command that installs it', as
   });
 });
 
-test('a damaged payload is found when it is read, with partition and index', {
-  skip: lacks('RocksDB'),
-}, async () => {
+test('a damaged payload is found when it is read, with partition and index', { skip }, async () => {
   await inDirectory(async (path) => {
     await writeThreeRuns(path);
     await tamper(path, { key: runKey(1, 6), value: await flipped(path, runKey(1, 6), -1) });
@@ -493,9 +491,7 @@ test('a log that ends anywhere in its last batch loses that batch and nothing el
   });
 });
 
-test('batches that were never synced may be lost from any point on', {
-  skip: lacks('RocksDB'),
-}, async () => {
+test('batches that were never synced may be lost from any point on', { skip }, async () => {
   await inDirectory(async (path) => {
     await writeSingles(path, { synced: 10, last: 20 });
     await damageLog(path, 12);
@@ -505,9 +501,7 @@ test('batches that were never synced may be lost from any point on', {
   });
 });
 
-test('the mark of another store in a payload proves nothing', {
-  skip: lacks('RocksDB'),
-}, async () => {
+test('the mark of another store in a payload proves nothing', { skip }, async () => {
   await inDirectory(async (path) => {
     const identity = 'f00d0000-0000-4000-8000-000000000000';
     const mark = encodeBatchMark({ identity, batchNumber: 1_000, syncedBatch: 999 });
@@ -582,7 +576,7 @@ test('a store whose log is missing is refused (slow)', async () => {
 });
 
 test('compaction removes the rows of runs that it has passed, and truncation those it replaces', {
-  skip: lacks('RocksDB'),
+  skip,
 }, async () => {
   await inDirectory(async (path) => {
     await writeThreeRuns(path);
