@@ -22,14 +22,17 @@ const kommander = '../../dist/server/main.js';
 
 const tickMs = 300;
 
+// `all` is a command: an emulated query counts as slow, and waits for a new process to run it.
 const service = `
   import { defineMachine } from 'kommander';
   import { versions } from './notes.versions/index.js';
   export const notes = defineMachine({
     ...versions,
     name: 'notes',
-    commands: { add: (db, text) => void db.run('INSERT INTO notes (text) VALUES (?)', text) },
-    queries: { all: (db) => db.all('SELECT * FROM notes ORDER BY rowid') },
+    commands: {
+      add: (db, text) => void db.run('INSERT INTO notes (text) VALUES (?)', text),
+      all: (db) => db.all('SELECT * FROM notes ORDER BY rowid'),
+    },
   });`;
 
 const migrations = {
