@@ -52,7 +52,8 @@ export function* freshCloneProblems(
       npm(clone, nodes.supported, 'run build', { npm_config_script_shell: shell });
       assert.equal(spawnSync(path.join(clone, 'node_modules/node/bin/node')).status, 1);
       rmSync(path.join(clone, 'node_modules/@nxtedition/rocksdb'), { recursive: true });
-      const tested = test(nodes.supported, 'src/wal --test-skip-pattern=[(]slow[)]');
+      const quickTests = 'wal/rocksdb wal/directory --test-skip-pattern=[(]slow[)]';
+      const tested = test(nodes.supported, quickTests);
       assert.doesNotMatch(tested + start(nodes.supported), /installing|downloading/);
     },
   };
