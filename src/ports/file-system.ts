@@ -7,6 +7,7 @@
 
 import { closeSync, fsync, fsyncSync, openSync, renameSync, rmSync } from 'node:fs';
 import { open, rename, rm, rmdir } from 'node:fs/promises';
+import { dirname, resolve, toNamespacedPath } from 'node:path';
 import process from 'node:process';
 import { promisify } from 'node:util';
 import { errorCodeOf } from '../base/thrown.ts';
@@ -72,6 +73,19 @@ export function syncDirectorySync(path: string): void {
   }
 }
 
+/**
+ * The highest directory that must be synced after a recursive `mkdir` of `path`.
+ *
+ * @param created the result of that call, which on Windows has a prefix that `path` lacks
+ */
+export function parentOfCreated(path: string, created: string): string {
+  const isCreated = (at: string): boolean =>
+    toNamespacedPath(resolve(at)) === toNamespacedPath(resolve(created));
+  let at = path;
+  while (!isCreated(at) && at !== dirname(at)) at = dirname(at);
+  return dirname(at);
+}
+
 /** Whether a directory can be renamed while a file in it is open. */
 export function canRenameOpenDirectory(): boolean {
   return process.platform !== 'win32';
@@ -134,7 +148,7 @@ async function retried<Result>(call: () => Promise<Result>, codes = refusalCodes
     } catch (error) {
       checkRetryable(error, codes, waitedMs);
     }
-    await new Promise((resolve) => setTimeout(resolve, retryMs));
+    await new Promise((done) => setTimeout(done, retryMs));
   }
 }
 

@@ -8,7 +8,7 @@ import { dirname, join, resolve } from 'node:path';
 import process from 'node:process';
 import { invalidOption, KommanderError } from '../../base/errors.ts';
 import { isError } from '../../base/thrown.ts';
-import { renamePath, syncLocalDirectory } from '../../ports/file-system.ts';
+import { parentOfCreated, renamePath, syncLocalDirectory } from '../../ports/file-system.ts';
 import { isOutOfSpace, unlessMissing } from '../files/files.ts';
 import { dataNamesIn } from './ignored-names.ts';
 
@@ -265,7 +265,7 @@ async function writeMark(path: string, text: string): Promise<void> {
  * loss could remove them.
  */
 async function syncParents(path: string, firstMade: string): Promise<void> {
-  const top = dirname(resolve(firstMade));
+  const top = parentOfCreated(resolve(path), firstMade);
   for (let at = dirname(resolve(path)); ; at = dirname(at)) {
     // Under the permission model the parent may be out of reach. The usual file systems store the
     // name of a new directory with its first sync.
