@@ -28,16 +28,16 @@ function replace(t: TestContext, owner: object, calls: Record<string, unknown>):
 }
 
 const changes = [
-  ['renamePath', fs.promises, 'rename'],
-  ['renameInline', fs, 'renameSync'],
-  ['renamePathSync', fs, 'renameSync'],
-  ['removePath', fs.promises, 'rm'],
-  ['removePathSync', fs, 'rmSync'],
-  ['removeEmptyDirectory', fs.promises, 'rmdir'],
+  [files.renamePath, fs.promises, 'rename'],
+  [files.renameInline, fs, 'renameSync'],
+  [files.renamePathSync, fs, 'renameSync'],
+  [files.removePath, fs.promises, 'rm'],
+  [files.removePathSync, fs, 'rmSync'],
+  [files.removeEmptyDirectory, fs.promises, 'rmdir'],
 ] as const;
 
-for (const [name, owner, call] of changes)
-  test(`${name} outlasts a refusal of Windows within a bound, and no other error`, async (t) => {
+for (const [change, owner, call] of changes)
+  test(`${change.name} outlasts a refusal of Windows within a bound, and no other error`, async (t) => {
     let codes: string[] = [];
     const waits = replace(t, owner, {
       [call]() {
@@ -47,7 +47,7 @@ for (const [name, owner, call] of changes)
     });
     const run = (platform: string, given: string[]) => {
       [codes, waits.length] = [given, 0];
-      return pretending('platform', platform, () => files[name]('a', 'b' as never));
+      return pretending('platform', platform, () => change('a', 'b'));
     };
     await run('win32', ['EPERM', 'EBUSY', 'EACCES']);
     assert.deepEqual([codes, waits.length], [[], 3]);

@@ -6,7 +6,7 @@
 // system may have dropped the data, and would then report success.
 
 import { closeSync, fsync, fsyncSync, openSync, renameSync, rmSync } from 'node:fs';
-import { open, rename, rm, rmdir } from 'node:fs/promises';
+import { type FileHandle, open, rename, rm, rmdir } from 'node:fs/promises';
 import { dirname, resolve, toNamespacedPath } from 'node:path';
 import process from 'node:process';
 import { promisify } from 'node:util';
@@ -27,8 +27,7 @@ interface RemoveOptions {
 
 /** After this, the content of the file survives a power loss. */
 export async function syncFile(path: string): Promise<void> {
-  const file = await retried(() => open(path, syncFlags()));
-  await file.sync().finally(() => file.close());
+  await syncAndClose(await retried(() => open(path, syncFlags())));
 }
 
 /**
@@ -43,8 +42,7 @@ export async function syncDirectory(
 ): Promise<void> {
   try {
     if (sync === undefined) {
-      const directory = await open(path, syncFlags());
-      await directory.sync().finally(() => directory.close());
+      await syncAndClose(await open(path, syncFlags()));
     } else {
       const descriptor = openSync(path, syncFlags());
       await sync(descriptor).finally(() => closeSync(descriptor));
@@ -130,6 +128,14 @@ export function discardPath(path: string): void {
     rmSync(path, { recursive: true, force: true });
   } catch (error) {
     if (!isOfWindows(error, removalCodes)) throw error;
+  }
+}
+
+async function syncAndClose(file: FileHandle): Promise<void> {
+  try {
+    await file.sync();
+  } finally {
+    await file.close();
   }
 }
 

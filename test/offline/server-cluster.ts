@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { type TestContext } from 'node:test';
+import type { TestContext } from 'node:test';
 import { openServer, type Server } from '../../src/server/serve/serve.ts';
 import { eventually, isReady, serveOptions, statusOf } from '../server/support.ts';
 import { freePorts } from '../support/ports.ts';
