@@ -216,7 +216,7 @@ export const recordsPrefix = 'records/';
 export const statesPrefix = 'states/';
 const sequenceMax = 999_999_999_999;
 /** Keeps a name within the 200 characters that every store accepts. */
-const runtimeCharsMax = 100;
+const runtimeCharsMax = 80;
 
 /** The number counts down, so that a listing begins with the newest record. */
 export function recordName(sequence: number): string {

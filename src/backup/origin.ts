@@ -50,7 +50,7 @@ export interface Origin {
   readonly runtime?: string | undefined;
   /** What the nodes store about the backup on their own disks. */
   readonly localState: Memory;
-  /** A suffix for a name, different at every call. It also identifies the node's data directory. */
+  /** A suffix for a name, different at every call. It also identifies data directories. */
   uniqueSuffix(): string;
   /**
    * Whether a name ends with the `uniqueSuffix()` of a directory that this cluster does not know.
