@@ -3,15 +3,16 @@
 
 import { basename, resolve } from 'node:path';
 import type { Command } from 'commander';
-import { invalidArgument, KommanderError } from '../../base/errors.ts';
+import { invalidArgument, isKommanderError, KommanderError } from '../../base/errors.ts';
 import { sqlOfFiles } from '../../base/migration-files.ts';
 import { unusedVariable } from '../../base/unused.ts';
 import type { migrationRequestIn as readRequest } from '../../frozen/freeze/migration-request.ts';
 import type { MigrationJson } from '../../http/operators/json/upgrade.ts';
 import { addClusterCommand } from '../command.ts';
 import { callRoute } from '../remote/requests.ts';
-import { targetOf } from '../remote/target.ts';
+import { type Target, targetOf } from '../remote/target.ts';
 import { waitUntil } from '../remote/waiting.ts';
+import type { Wire } from '../remote/wire.ts';
 import { note, show } from '../terminal/output.ts';
 import { withProgress } from '../terminal/progress.ts';
 import { linesText } from '../terminal/table.ts';
@@ -110,7 +111,7 @@ function run(
     let absentPolls = 0;
     let isAbsent = false;
     const isDone = async (): Promise<boolean> => {
-      const round = await callRoute<MigrationJson>(target, '/v1/upgrade/migrate', { body });
+      const round = await requestMigration(target, body);
       for (const name of round.dueFiles) files.add(name);
       isAbsent = round.isAbsent === true;
       const reason = round.absence ?? undefined;
@@ -127,6 +128,18 @@ function run(
     throw new KommanderError('the migration has not ended; see kommander upgrade status', {
       code: 'WAIT_TIMEOUT',
       details: { timeoutMs: waitMs },
+    });
+  });
+}
+
+/** A node of 0.7.0 refuses a body with the later fields, and is asked again without them. */
+function requestMigration(target: Target, body: MigrationRequest): Promise<Wire<MigrationJson>> {
+  const path = '/v1/upgrade/migrate';
+  return callRoute<MigrationJson>(target, path, { body }).catch((error: unknown) => {
+    if (!isKommanderError(error, 'INVALID_ARGUMENT') || error.details.argument !== 'body')
+      throw error;
+    return callRoute<MigrationJson>(target, path, {
+      body: { ...body, build: undefined, unused: undefined },
     });
   });
 }
