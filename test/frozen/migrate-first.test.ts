@@ -226,13 +226,15 @@ test('migrate works with a node of 0.7.0, which refuses the later fields', limit
   const error = {
     code: 'INVALID_ARGUMENT',
     message: 'other fields',
+    retryable: false,
+    mayHaveCommitted: false,
     details: { argument: 'body' },
   };
   const server = createServer((request, response) => {
     void json(request).then((body) => {
       const isKnown = Object.keys(body as object).join() === 'service,migrations,keys';
       response.writeHead(isKnown ? 200 : 400, { 'content-type': 'application/json' });
-      response.end(JSON.stringify(isKnown ? { isDone: true, dueFiles: ['1.sql'] } : { error }));
+      response.end(JSON.stringify(isKnown ? { isDone: true, dueFiles: ['1.sql'] } : error));
     });
   }).listen(0, '127.0.0.1');
   t.after(() => server.close().closeAllConnections());
