@@ -6,6 +6,7 @@ import { existsSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import process from 'node:process';
+import { posixWord } from '../../src/base/shell-word.ts';
 
 /** The command that stands for `node`, with its variables. */
 export interface Platform {
@@ -70,7 +71,7 @@ export function underQemu(node: string): Platform & Disposable {
   // Linux cannot start the program itself, so child processes need the script too. Node.js takes
   // `process.execPath` from /proc, where QEMU shows the program.
   const script = path.join(directory, 'node-arm64');
-  const quoted = `'${node.replaceAll("'", "'\\''")}'`;
+  const quoted = posixWord(node);
   writeFileSync(script, `#!/bin/sh\nexec ${qemu} -L ${armRoot} ${quoted} "$@"\n`, { mode: 0o755 });
   writeFileSync(`${script}.cjs`, `process.execPath = ${JSON.stringify(script)};`);
   const env = {

@@ -1,6 +1,8 @@
 // Runs a child process under an imitation of Windows, whose rules are in `like-windows-rules.ts`.
 // `npm run test:platforms` runs the real Node.js for Windows.
 
+import { lacks } from './needs.ts';
+
 const rules = new URL('./like-windows-rules.ts', import.meta.url);
 
 /** Add it to the environment of a process. Its threads and children inherit the imitation. */
@@ -9,6 +11,4 @@ export const likeWindows: { readonly NODE_OPTIONS: string } = {
 };
 
 /** The options of a test that uses the imitation. */
-export const imitatesWindows: { readonly skip: string | false } = {
-  skip: process.platform !== 'linux' && 'the imitation of Windows needs Linux',
-};
+export const imitatesWindows: { readonly skip: string | false } = { skip: lacks('Linux') };
