@@ -42,7 +42,7 @@ export const seededBugs: readonly SeededBug[] = [
     says: 'While no leader is known, every candidate of the term gets a vote.',
     profile: 'quick',
     seed: 3,
-    places: [{ function: 'handleRequestVote', change: { only: 'right', of: '&&', at: 2 } }],
+    places: [{ function: 'handleRequestVote', change: { only: 'right', of: '&&' } }],
   },
   {
     id: 'shorter-log-wins',
@@ -147,7 +147,7 @@ export const seededBugs: readonly SeededBug[] = [
     says: 'A transfer whose notice was lost never ends, and the leader takes no more writes.',
     profile: 'moments',
     seed: 10,
-    places: [{ function: 'tickLeader', change: { condition: 'never', at: 5 } }],
+    places: [{ function: 'tickTransfer', change: { condition: 'never' } }],
   },
 
   // Storage

@@ -22,6 +22,23 @@ test('every seeded bug changes the sources and leaves a program that parses (slo
   }
 });
 
+// Places are counted, so an edit of a function can move a bug to where it does no harm, or another.
+// If a line was only rewritten, run this file with --test-update-snapshots.
+test('every seeded bug still changes the line for which it was written (slow)', (t) => {
+  const lines = seededBugs.flatMap((bug) =>
+    bug.places
+      .filter(({ change }) => !('returns' in change))
+      .flatMap((place) => [...seeded({ ...bug, places: [place] }, sources)])
+      .map(([file, text]) => {
+        const after = text.split('\n');
+        const before = sources.get(file)?.split('\n');
+        return `${bug.id}: ${before?.find((line, at) => line !== after[at])?.trim()}\n`;
+      }),
+  );
+  const file = path.join(import.meta.dirname, 'changed-lines.txt');
+  t.assert.fileSnapshot(lines.join(''), file, { serializers: [String] });
+});
+
 test('a seeded bug has a name of its own and one sentence', () => {
   assert.equal(new Set(seededBugs.map(({ id }) => id)).size, seededBugs.length);
   for (const { id, says } of seededBugs) {
