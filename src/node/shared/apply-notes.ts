@@ -8,7 +8,7 @@ import { closeSync, mkdirSync, openSync, readdirSync, readFileSync, writeSync } 
 import { join } from 'node:path';
 import { ByteReader } from '../../base/bytes.ts';
 import { encodeShared } from '../../base/codec.ts';
-import { removePathSync } from '../../ports/file-system.ts';
+import { discardPath } from '../../ports/file-system.ts';
 import type { CommittedEntry } from '../../ports/state-machine.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { timestampWallMs } from '../../time/timestamp.ts';
@@ -69,8 +69,7 @@ export function readNotes(directory: string | undefined): Stop[] {
 }
 
 export function removeNote(directory: string | undefined, partitionId: PartitionId): void {
-  if (directory !== undefined)
-    ignoringErrors(() => removePathSync(notePath(directory, partitionId)));
+  if (directory !== undefined) ignoringErrors(() => discardPath(notePath(directory, partitionId)));
 }
 
 function notePath(directory: string, partitionId: PartitionId): string {

@@ -3,7 +3,7 @@
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { type VoterSets, voteResult } from '../../../raft/quorum.ts';
+import { isQuorum, type VoterSets } from '../../../raft/quorum.ts';
 import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
 import type { RestartVerdict } from '../../shared/index.ts';
 
@@ -90,7 +90,7 @@ function canElect(sets: VoterSets, among: readonly Member[]): boolean {
     const reached = among.filter(
       (each) => !cannotReach(candidate, each) && !cannotReach(each, candidate),
     );
-    return voteResult(sets, new Map(reached.map(({ replicaId }) => [replicaId, true]))) === 'won';
+    return isQuorum(sets, (id) => reached.some(({ replicaId }) => replicaId === id));
   });
 }
 
