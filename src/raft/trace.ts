@@ -22,7 +22,7 @@ export type TraceEvent =
 
 export type IgnoreReason =
   | 'olderTerm'
-  /** The replica hears from a leader. */
+  /** The replica hears from a leader. This is not the lease for reads. */
   | 'leaseHeld'
   | 'unknownPeer'
   | 'notForThisRole'

@@ -334,6 +334,16 @@ test('only the core makes Raft messages', () => {
   });
 });
 
+test('only the core derives one Raft message from another', () => {
+  const changedCopy = /\.\.\.(?:\w+\.)?(?:message|held),|\.\.\..*\b(?:prevLog|leaderCommit)/;
+  const offenders = code
+    .filter((file) => file.path.startsWith('src/node/replica/'))
+    .flatMap((file) =>
+      file.lines.flatMap((line, at) => (changedCopy.test(line) ? `${file.path}:${at + 1}` : [])),
+    );
+  expectNone(offenders);
+});
+
 test('messages are built on routing, and a service on its instance', () => {
   const parts = ['services/events', 'services/messages', 'services/calls', 'routing', 'sessions'];
   expectNone(upwardImports('src/node/api', [...parts, 'state']));

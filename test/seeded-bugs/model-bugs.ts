@@ -515,9 +515,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'moments',
     model: 'busy',
     seed: 2,
-    places: [
-      { function: 'joined', beside: 'tryBatch', change: { property: 'entries', is: 'entries' } },
-    ],
+    places: [{ function: 'joinedAppend', change: { property: 'entries', is: 'entries' } }],
   },
   {
     id: 'direct-query-at-once',

@@ -13,6 +13,7 @@ import { nothing, whole } from '../../../base/codec.ts';
 import { changeOf } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
+import { shortenedAppend } from '../../../raft/derived-messages.ts';
 import { matches } from '../../../raft/log.ts';
 import { offerSnapshot } from '../../../raft/raft.ts';
 import type { AppendEntries, Entry } from '../../../raft/types.ts';
@@ -61,7 +62,7 @@ export function screenAppend(
   }
   const mergeAt = firstMergeWithoutSource(replicas, partition, message.entries);
   if (mergeAt === undefined) return message;
-  if (mergeAt > 0) return { ...message, entries: message.entries.slice(0, mergeAt) };
+  if (mergeAt > 0) return shortenedAppend(message, mergeAt);
   // The first entry is such a merge. Wait an election timeout for the source's state. After that,
   // if the merge is committed, ask for a snapshot from after it.
   const isCommitted = message.leaderCommit > message.prevLogIndex;
@@ -71,7 +72,7 @@ export function screenAppend(
   // gets a rejection.
   return matches(raft.log, { index: message.prevLogIndex, term: message.prevLogTerm })
     ? undefined
-    : { ...message, entries: [] };
+    : shortenedAppend(message, 0);
 }
 
 /**

@@ -10,10 +10,15 @@
 // at once, and is therefore preferred for the quorum (`calling-followers.ts`). To Raft, held
 // messages are late or lost, so safety does not depend on anything here.
 
+import {
+  follows,
+  joinedAppend,
+  noticeAfter,
+  withCommitAtMost,
+} from '../../../raft/derived-messages.ts';
 import type { RaftState } from '../../../raft/state.ts';
 import {
   type AppendEntries,
-  type Entry,
   type Heartbeat,
   payloadBytesOf,
   type ReplicaId,
@@ -137,7 +142,7 @@ export function tryBatch(replicas: Replicas, partition: Partition, next: AppendE
   let message = next;
   let bytes = payloadBytesOf(next.entries);
   if (held !== undefined && follows(next, held.message) && held.bytes + bytes <= bytesMax) {
-    if (held.message.entries.length > 0) message = joined(held.message, next);
+    if (held.message.entries.length > 0) message = joinedAppend(held.message, next);
     bytes += held.bytes;
   } else if (held !== undefined) sendMessage(replicas, partition, held.message);
   const { entries, leaderCommit } = message;
@@ -151,7 +156,7 @@ export function tryBatch(replicas: Replicas, partition: Partition, next: AppendE
     }
     // This follower gets the entries now, but the new commit index only with the next batch.
     if (leaderCommit > batching.dueCommitIndex) {
-      sendMessage(replicas, partition, { ...message, leaderCommit: batching.dueCommitIndex });
+      sendMessage(replicas, partition, withCommitAtMost(message, batching.dueCommitIndex));
       batching.appends.set(next.to, { message: noticeAfter(message), bytes: 0 });
       return true;
     }
@@ -250,20 +255,6 @@ function sendHeld(replicas: Replicas, partition: Partition, held: AppendEntries 
   const { raft, stopError } = partition;
   if (stopError === undefined && raft.role === Role.leader && raft.currentTerm === held.term)
     sendMessage(replicas, partition, held);
-}
-
-function follows(next: AppendEntries, { term, prevLogIndex, entries }: AppendEntries): boolean {
-  return next.term === term && next.prevLogIndex === prevLogIndex + entries.length;
-}
-
-/** An append without entries that follows `message`, and only tells its commit index. */
-function noticeAfter(message: AppendEntries): AppendEntries {
-  const { index, term } = message.entries.at(-1) as Entry;
-  return { ...message, prevLogIndex: index, prevLogTerm: term, entries: [] };
-}
-
-function joined(held: AppendEntries, { entries, leaderCommit }: AppendEntries): AppendEntries {
-  return { ...held, entries: held.entries.concat(entries), leaderCommit };
 }
 
 /** Sorts by falling score. Equals keep their order, which says who was ahead last. */

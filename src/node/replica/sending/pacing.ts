@@ -11,6 +11,7 @@
 // anything here.
 
 import type { NodeId } from '../../../ports/transport.ts';
+import { shortenedAppend } from '../../../raft/derived-messages.ts';
 import {
   type AppendEntries,
   type Heartbeat,
@@ -129,7 +130,7 @@ function sendProbe(replicas: Replicas, partition: Partition, message: AppendEntr
   const last = partition.probes.get(to);
   const isRepeated = last?.term === term && last.index === index;
   partition.probes.set(to, { term, index });
-  sendMessage(replicas, partition, isRepeated ? { ...message, entries: [] } : message);
+  sendMessage(replicas, partition, isRepeated ? shortenedAppend(message, 0) : message);
 }
 
 function tryHoldNotice(replicas: Replicas, partition: Partition, message: AppendEntries): boolean {

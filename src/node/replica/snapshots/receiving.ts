@@ -25,6 +25,7 @@ import {
   type SnapshotPieceItem,
   type SnapshotProgressItem,
 } from '../../../ports/transport.ts';
+import { fromPresentLeader, withSnapshotData } from '../../../raft/derived-messages.ts';
 import { refuseSnapshot } from '../../../raft/raft.ts';
 import type { InstallSnapshot } from '../../../raft/types.ts';
 import type { SnapshotDescriptor } from '../../shared/index.ts';
@@ -50,7 +51,6 @@ import { endOutgoingTransfers, isSameSnapshot, transmit } from './pieces.ts';
 import {
   askForPieces,
   beginFetching,
-  currentAnnouncement,
   isWorthFinishing,
   patienceLimits,
   remindMembers,
@@ -302,7 +302,7 @@ async function receiveAll(
     if (!(await tryWrite(replicas, partition, receive, writer))) return await writer.suspend();
     const facts = await writer.finish();
     // The core takes a snapshot only from its present leader, so wait until one is known.
-    while (!receive.isFinished && currentAnnouncement(partition, receive) === undefined)
+    while (!receive.isFinished && fromPresentLeader(partition.raft, receive.message) === undefined)
       await waitForWake(receive);
     install(replicas, partition, receive, facts);
   } catch (error) {
@@ -419,7 +419,7 @@ function install(
 ): void {
   const { identity, descriptor, name } = receive;
   const { from } = receive;
-  const message = currentAnnouncement(partition, receive) ?? receive.message;
+  const message = fromPresentLeader(partition.raft, receive.message) ?? receive.message;
   // The file stays on disk for the next start.
   if (isNodeStopped(replicas) || partition.stopError !== undefined) return;
   partition.snapshots.draftName = undefined;
@@ -432,7 +432,7 @@ function install(
   mergeTimestamp(replicas, from, descriptor.clock);
   const data = encodeDescriptor({ ...descriptor, stored: { name, byteLength, checksum } });
   if (!isNeededBySplit(replicas, partition))
-    stepPartition(replicas, partition, { ...message, snapshot: { ...message.snapshot, data } });
+    stepPartition(replicas, partition, withSnapshotData(message, data));
   markDirty(replicas, partition);
   if (isSnapshotNeeded(partition, name)) return;
   // The core has not taken the snapshot: it knows no leader, or the target of a split needs the
