@@ -196,6 +196,27 @@ test('a node with a service loads few files, the installed protobuf, and not all
   assert.equal(stdout, 'true true false\n');
 });
 
+test('the HTTP port parses the input of callers with the installed devalue', async () => {
+  const program = `import { registerHooks } from 'node:module';
+    const url = 'data:text/javascript,export const parse = () => "overridden"';
+    const resolve = (name, context, next) => next(name === 'devalue' ? url : name, context);
+    registerHooks({ resolve });
+    const { command, defineMachine, openNode } = await import('kommander');
+    const { createServiceClient } = await import('kommander/client');
+    const input = { '~standard': { version: 1, vendor: 'test', validate: (value) => ({ value }) } };
+    const say = command({ input, public: true }, (_, value) => value);
+    const echo = defineMachine({ initial: () => ({}), commands: { say } });
+    const http = { listen: '127.0.0.1:0' };
+    const node = await openNode({ data: 'echo', machines: { echo }, http });
+    const client = createServiceClient({ urls: [node.http.url] });
+    console.log(await client.service('echo').say(1n));
+    await client.close();
+    await node.close();`;
+  await writeFile(path.join(bare.directory, 'echo.mjs'), program);
+  const { stdout } = await execute(process.execPath, ['echo.mjs'], { cwd: bare.directory });
+  assert.match(stdout, /overridden/);
+});
+
 test(
   'the examples of the README run in one directory, and print what it says',
   onOldestNode,

@@ -1,6 +1,7 @@
 // Runs a call of a service that has been validated and authorized (`access.ts`), with the very
 // input that the token's check and `authorize` have seen.
 
+import { parse } from 'devalue';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { errorFields, type HttpErrorBody } from '../../base/http-errors.ts';
 import { unpackInput } from '../../client/protocol/values.ts';
@@ -16,7 +17,7 @@ import { type AuthorizedCall, checkAuthorized } from './access.ts';
 
 /** Decodes a string that `packValue` has made. @throws INVALID_ARGUMENT */
 export function decodeInput(text: string): unknown {
-  return orInvalidInput(unpackInput, text);
+  return orInvalidInput(unpackInput, text, parse);
 }
 
 /** @returns the commit, whose result may be a `Failure` @throws as `replicate` */
