@@ -51,6 +51,8 @@ const bank = defineMachine({
     total: query({ key: () => 'a', public: true }, totalOf),
     refusing: query(last, (db, count, { refuse }) => refuse('NO', { sum: sumTo(db, count) })),
     run: query({ input: unchecked<number[]>(), key: () => 'a' }, (db, input) => reading(db, input)),
+    // Of two statements, either could be the slower one on a busy host.
+    single: query({ combine: (parts: number[]) => parts }, (db) => sumTo(db, 3_000)),
     parts: query({ combine: (parts: number[]) => parts }, (db) => sumTo(db, 3_000) + totalOf(db)),
   },
 });
@@ -433,11 +435,11 @@ test('a client stays with the node that works on its query, until it gives up', 
 test('the log and explain name a slow query and command, with statement and plan', async (t) => {
   limit(t, thresholds as { slowMs: number }, { slowMs: 0 });
   await on('c').other(3_000, patient);
-  await on('a').parts(undefined, patient);
+  await on('a').single(undefined, patient);
   await on('a').work();
   const { findings } = await cluster.node('b').explain();
   for (const [cause, field, name] of [
-    ['slow-query', 'query', 'parts'],
+    ['slow-query', 'query', 'single'],
     ['slow-command', 'command', 'work'],
   ] as const) {
     const finding = findings.find((each) => each.summary.includes(` ${name} of bank`));
