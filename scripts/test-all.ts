@@ -53,7 +53,10 @@ const parts: readonly Part[] = [
   },
   {
     name: 'slow-files',
-    command: () => own(...prepareRunner(), watchdogOption, ...testFiles().filter(isSlowFile)),
+    command() {
+      const files = testFiles().filter(isSlowFile);
+      return own(...prepareRunner(), watchdogOption, ...testProcesses(files, 'slow-files'));
+    },
   },
   onNode(oldestNode, '--import=./test/support/using-declarations.ts'),
   onNode(newestNode, watchdogOption),

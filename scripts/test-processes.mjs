@@ -21,6 +21,7 @@ const sharingFolders = [
   ['test/node', 'test/services', 'test/sqlite', 'test/backup', 'test/recipes', 'test/key-value'],
   ['test/simulation'],
   ['src'],
+  ['test/workflows'],
   ['test/server'],
   ['test/offline'],
   ['test/cli'],
@@ -28,12 +29,16 @@ const sharingFolders = [
   ['test/raft/hazards'],
   ['test/raft/paper'],
 ];
+/** Here the slow files share a process too: alone, they spend half their time warming up. */
+const sharingSlowFolder = 'test/workflows/';
 /** What makes a file of those folders run alone. */
 const reasonsToRunAlone = [
   // A shared process may end its run while such a file still waits, and then lose its tests.
   /^(?:await |const [^=\n]+= await )/m,
   // What this hook opens would run beside the tests of all other files.
   /^before\(/m,
+  // So would a cluster that only this hook closes.
+  /^after\(\(\) => cluster/m,
   // Its servers are processes, and it takes long.
   /\/node-process\.ts'/,
 ];
@@ -137,7 +142,8 @@ function sourceOf(file) {
 /** @param {string} file */
 function runsAlone(file) {
   const source = sourceOf(file);
-  return slowFileMark.test(source) || reasonsToRunAlone.some((reason) => reason.test(source));
+  if (slowFileMark.test(source) && !file.startsWith(sharingSlowFolder)) return true;
+  return reasonsToRunAlone.some((reason) => reason.test(source));
 }
 
 /**
