@@ -27,7 +27,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A cut takes the word of a leader that no quorum has confirmed.',
     profile: 'calm',
     model: 'backups',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'isConfirmed', beside: 'findLeads', change: { returns: 'true' } }],
   },
   {
@@ -67,7 +67,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A shipper that finds its place empty begins another backup there.',
     profile: 'calm',
     model: 'backup-places',
-    seed: 24,
+    seed: 4,
     places: [{ function: 'checkMayBegin', change: { returns: 'undefined' } }],
   },
   {

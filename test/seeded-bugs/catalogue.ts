@@ -132,14 +132,14 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'probe-never-resumed',
     says: 'A lost append, or its lost answer, holds a replica back until the next term.',
     profile: 'quick',
-    seed: 4,
+    seed: 2,
     places: [{ function: 'handleHeartbeatResponse', change: { without: 'isPaused' } }],
   },
   {
     id: 'window-never-freed',
     says: 'What is acknowledged stays in the window, which is full for ever.',
     profile: 'quick',
-    seed: 1,
+    seed: 3,
     places: [{ function: 'freeInflightsThrough', change: { condition: 'never' } }],
   },
   {
@@ -176,7 +176,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'refused-write-forgotten',
     says: 'A write that a full disk refused is forgotten instead of written later.',
     profile: 'disk',
-    seed: 9,
+    seed: 12,
     places: [{ function: 'store', beside: 'startWrite', change: { without: 'queue' } }],
   },
   {
@@ -295,14 +295,14 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'changes-overlap',
     says: 'A change of the members is taken while another one is not applied yet.',
     profile: 'membership',
-    seed: 15,
+    seed: 9,
     places: [{ function: 'confChangeRefusal', change: { condition: 'never' } }],
   },
   {
     id: 'change-before-first-commit',
     says: 'A new leader takes a change of the members before what it inherited is applied.',
     profile: 'membership',
-    seed: 15,
+    seed: 17,
     places: [{ function: 'becomeLeader', change: { without: 'pendingConfChangeIndex' } }],
   },
   {
@@ -330,7 +330,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'removed-leader-goes-on',
     says: 'A leader that was removed goes on leading.',
     profile: 'membership',
-    seed: 2,
+    seed: 1,
     places: [{ function: 'applyConfChange', change: { condition: 'never', at: 4 } }],
   },
 
@@ -428,7 +428,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'new-leader-without-fence',
     says: 'A new leader overlooks the split or seal that it has inherited.',
     profile: 'ranges',
-    seed: 13,
+    seed: 4,
     places: [{ function: 'mayHoldStep', change: { returns: 'false' } }],
   },
   {
@@ -442,7 +442,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'read-across-split',
     says: 'A read is not repeated when the range changes while its reader runs.',
     profile: 'ranges',
-    seed: 48,
+    seed: 98,
     places: [{ function: 'readAndUse', change: { without: 'check' } }],
   },
   {
@@ -499,14 +499,14 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'later-leader-inherits',
     says: 'A later leader of the source leads the new partition in the term of the split.',
     profile: 'ranges',
-    seed: 75,
+    seed: 47,
     places: [{ function: 'leadAfterSplit', change: { only: 'right', of: '&&' } }],
   },
   {
     id: 'heir-ignores-election',
     says: 'The leader of a split leads the new partition although it has voted for another one there.',
     profile: 'ranges',
-    seed: 129,
+    seed: 31,
     places: [{ function: 'leadAfterSplit', change: { only: 'left', of: '&&' } }],
   },
   {
@@ -520,7 +520,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'merge-takes-nothing',
     says: 'The target of a merge does not take the state of its source.',
     profile: 'ranges',
-    seed: 2,
+    seed: 1,
     places: [{ function: 'takeSource', change: { returns: 'undefined' } }],
   },
   {

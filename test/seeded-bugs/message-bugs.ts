@@ -45,7 +45,7 @@ export const messageBugs: readonly SeededBug[] = [
     says: 'A caller that waits for its messages is answered before they have run.',
     profile: 'ranges',
     model: 'bank',
-    seed: 2,
+    seed: 1,
     places: [{ function: 'settleWaits', change: { replace: '>', by: '!==' } }],
   },
   {

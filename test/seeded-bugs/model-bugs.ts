@@ -17,7 +17,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A new leader judges a write before it has applied the entries of earlier leaders.',
     profile: 'quick',
     model: 'sessions',
-    seed: 4,
+    seed: 2,
     places: [{ function: 'mustWait', beside: 'judge', change: { condition: 'never', at: 2 } }],
   },
   {
@@ -25,7 +25,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A write takes effect after a later one of its session.',
     profile: 'quick',
     model: 'sessions',
-    seed: 2,
+    seed: 1,
     places: [{ function: 'hasReceipt', change: { replace: '>=', by: '===' } }],
   },
   {
@@ -33,7 +33,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A write is repeated after its receipt has expired.',
     profile: 'quick',
     model: 'sessions',
-    seed: 14,
+    seed: 17,
     // Either of the two would raise the stamp.
     places: [
       { function: 'forget', beside: 'absorb', change: { without: 'forgottenStamp' } },
@@ -93,7 +93,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'The halves of a split begin without sessions.',
     profile: 'ranges',
     model: 'sessions',
-    seed: 2,
+    seed: 1,
     places: [{ function: 'halfOf', beside: 'absorb', change: { without: 'keep' } }],
   },
   {
@@ -109,7 +109,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A repetition that began in time takes effect again if it arrives after its key was forgotten.',
     profile: 'moments',
     model: 'sessions',
-    seed: 14,
+    seed: 4,
     places: [{ function: 'dueExpiry', change: { property: 'throughStamp', is: '0' } }],
   },
   {
@@ -142,7 +142,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A leader appends a second decision while the first is not applied yet.',
     profile: 'quick',
     model: 'tickets',
-    seed: 2,
+    seed: 1,
     places: [{ function: 'mustWait', beside: 'judge', change: { condition: 'never', at: 3 } }],
   },
   {
@@ -261,7 +261,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A replica that was current once serves bounded reads for ever.',
     profile: 'leases',
     model: 'reads',
-    seed: 2,
+    seed: 1,
     places: [{ function: 'tryWithin', change: { condition: 'never', at: 2 } }],
   },
   // Change feed
@@ -305,7 +305,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 8,
+    seed: 5,
     places: [
       { function: 'noteChanged', beside: 'compareAtCheckpoint', change: { returns: 'undefined' } },
     ],
@@ -334,7 +334,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 2,
+    seed: 4,
     places: [{ function: 'replaceByCopy', change: { without: 'useSnapshot' } }],
   },
   {
@@ -522,7 +522,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A query of a service runs on the local replica without waiting for the leader.',
     profile: 'moments',
     model: 'busy',
-    seed: 2,
+    seed: 1,
     places: [{ function: 'submitQuery', change: { condition: 'always', at: 3 } }],
   },
 ];

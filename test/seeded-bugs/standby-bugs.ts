@@ -55,7 +55,7 @@ export const standbyBugs: readonly SeededBug[] = [
     id: 'ready-before-the-vote',
     says: 'A new node is ready although it is about to take the vote of a machine that has ended.',
     profile,
-    seed: 1,
+    seed: 3,
     places: [{ function: 'expectsVoteChange', change: { returns: 'false' } }],
   },
   {

@@ -43,7 +43,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A run begins its undos while its children are under way.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
+    seed: 5,
     places: [{ function: 'planUndo', change: { only: 'left', of: '||', at: 3 } }],
   },
   {
@@ -59,7 +59,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A run is retried although a catch has compensated one of its steps.',
     profile: 'calm',
     model: 'workflows',
-    seed: 2,
+    seed: 1,
     places: [{ function: 'sequelsOf', change: { returns: '[]' } }],
   },
   {
@@ -139,7 +139,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'Nobody notes the steps that a lost worker may have begun.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
+    seed: 9,
     places: [{ function: 'lostStepsOf', change: { returns: '[]' } }],
   },
   {
@@ -155,7 +155,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A completed run does not name an effect whose result its function has not got.',
     profile: 'calm',
     model: 'workflows',
-    seed: 3,
+    seed: 8,
     places: [{ function: 'noteUnused', change: { returns: 'undefined' } }],
   },
   {
@@ -163,7 +163,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A run whose function has returned waits for a step that has lost a race.',
     profile: 'calm',
     model: 'workflows',
-    seed: 4,
+    seed: 9,
     places: [{ function: 'planReturn', change: { without: 'giveUp' } }],
   },
   {
@@ -246,7 +246,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A wait times out by the list of the code that has begun it.',
     profile: 'calm',
     model: 'workflows',
-    seed: 16,
+    seed: 66,
     places: [
       { function: 'timeOut', beside: 'takerOf', change: { condition: 'never' } },
       { function: 'relist', beside: 'takerOf', change: { returns: 'undefined' } },
@@ -285,6 +285,7 @@ export const workflowBugs: readonly SeededBug[] = [
     profile: 'calm',
     model: 'workflows',
     seed: 41,
+    test: 'test/workflows/guards.test.ts',
     places: [{ function: 'rivalOf', beside: 'doubtOf', change: { returns: 'undefined' } }],
   },
   {
@@ -292,7 +293,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A retry drops the last caught error, whatever the function has thrown.',
     profile: 'calm',
     model: 'workflows',
-    seed: 4,
+    seed: 10,
     places: [
       {
         function: 'sourceOf',

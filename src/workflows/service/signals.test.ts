@@ -166,6 +166,15 @@ test('a signal that came in time beats the timeout, although no worker has looke
   assert.equal(listen(flows, '')?.isHeld, false);
 });
 
+test('a wait does not time out beside an unread signal before a worker has said what it lists', () => {
+  const flows = started();
+  listen(flows, 'x', [waitFor('x', { afterMs: 1_000 })]);
+  signal(flows, 'y1');
+  flows.advance(5_000);
+  assert.equal(flows.story('a'), 'ready: x waiting');
+  assert.deepEqual(newsIn(listen(flows, 'x')), ['x WAIT_TIMEOUT']);
+});
+
 test('timers that were due before a signal end first, in their order', () => {
   const flows = started();
   const waits = [sleep('later', { afterMs: 1_500 }), sleep('with', { afterMs: 2_000 })];
