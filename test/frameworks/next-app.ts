@@ -145,7 +145,8 @@ async function signUp(
   t.after(() => context.close());
   context.setDefaultTimeout(waitMsMax);
   const page = await open(context, url);
-  await page.waitForLoadState('networkidle');
+  // Next.js adds this element once the page is hydrated, and so handles its form.
+  await page.locator('next-route-announcer').waitFor({ state: 'attached' });
   await page.getByLabel('E-mail').fill(email);
   await page.getByLabel('Password').fill('correct horse battery');
   await page.getByRole('button', { name: 'Sign up' }).click();
