@@ -18,6 +18,7 @@ import { readerLimits, readers } from '../../../src/sqlite/processes/readers.ts'
 import { guardLimits } from '../../../src/sqlite/queries/guard.ts';
 import { memoryLimits } from '../../../src/sqlite/queries/memory.ts';
 import { queryLimits } from '../../../src/sqlite/queries/moved-query.ts';
+import { Session } from '../../../src/sqlite/queries/session.ts';
 import { walLimits } from '../../../src/sqlite/write-ahead-log.ts';
 import { type PortCluster, portCluster, portTokens } from '../../support/port-cluster.ts';
 import { until } from '../../support/until.ts';
@@ -450,6 +451,25 @@ test('the log and explain name a slow query and command, with statement and plan
   }
   const threadedFindings = (await threaded.node('c').explain()).findings;
   assert.ok(threadedFindings.some(({ summary }) => summary.includes('query other of bank')));
+});
+
+test('of the statements of a query, the slowest is named, wherever it stands', async (t) => {
+  limit(t, thresholds as { slowMs: number }, { slowMs: 0 });
+  let slowest: string | undefined;
+  const select = Reflect.get(Session.prototype, 'select');
+  async function timedSelect(this: Session, ...given: Parameters<typeof select>) {
+    const fetched = await select.apply(this, given);
+    return given[0].sql === slowest ? { ...fetched, elapsedMs: 3_600_000 } : fetched;
+  }
+  t.mock.method(Session.prototype, 'select', timedSelect);
+  const positions = [0, 1, 2];
+  for (const position of positions) {
+    // New statements each time, since one that is known to be quick would not go to the reader.
+    const statements = positions.map((at) => `${numbers} SELECT sum(i), ${position}, ${at} FROM n`);
+    slowest = statements[position];
+    await run((db) => statements.map((sql) => db.get(sql, 100_000)));
+    assert.equal((await findingOfRun()).match(/slowest statement: (.*)/)?.[1], slowest);
+  }
 });
 
 test('a query that is under way in a split is answered by the new partitions', async () => {
