@@ -9,7 +9,7 @@
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync } from 'node:fs';
+import { existsSync, mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -26,6 +26,13 @@ const { values } = parseArgs({
 });
 const roundCount = numberOf('rounds', values.rounds, { min: 1, max: 1_000 });
 const pollsMax = 600;
+
+if (values.compare !== undefined && !existsSync(values.compare)) {
+  console.error(
+    'A commit runs unbundled, and so starts more slowly than its package does since 0.7.0. ' +
+      'To compare with such a release, pass --compare the file that npm pack makes of it.',
+  );
+}
 
 /** Makes a process write its CPU time to descriptor 3 when it ends, or gets SIGWINCH. */
 const reporting = `data:text/javascript,
