@@ -68,7 +68,8 @@ test('a cluster is planned, confirmed, built and verified, and nothing is overwr
       ),
     );
   await put('late');
-  for (const { node } of old) await node.read(1);
+  // Partition 0 has an election of its own, and no log before that.
+  for (const { node } of old) await Promise.all([node.read(0), node.read(1)]);
 
   const file = at('plan.json');
   const plan = ['plan', at('a'), at('b'), at('c'), '--members', `x=${a},y=${b}`, '--out', file];
