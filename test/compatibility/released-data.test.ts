@@ -9,6 +9,8 @@ import { type TestContext, test } from 'node:test';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { releases } from './upgrades/releases.ts';
 import { assertBuildsWhole } from './upgrades/stored-builds.ts';
+import { assertImagesWhole } from './upgrades/stored-images.ts';
+import { assertIndexesWhole } from './upgrades/stored-indexes.ts';
 import { assertLeasesWhole } from './upgrades/stored-leases.ts';
 import { assertLibraryWhole } from './upgrades/stored-library.ts';
 import { assertLogsWhole } from './upgrades/stored-logs.ts';
@@ -41,10 +43,15 @@ const checks: Readonly<Record<string, (t: TestContext, directory: string) => Pro
   '1145c4d/library-sqlite': assertStandbysWhole,
   '1145c4d/log-segment': assertLogsWhole,
   '1145c4d/log-sqlite': assertLogsWhole,
+  '12e7dc8/library-segment': assertImagesWhole,
+  '12e7dc8/library-sqlite': assertImagesWhole,
+  '12e7dc8/log-rocksdb': assertIndexesWhole,
+  '12e7dc8/log-segment': assertIndexesWhole,
+  '12e7dc8/log-sqlite': assertIndexesWhole,
 };
 
 /** The archives that every run of the tests opens: one of the first release, one of the last. */
-const quickNames = ['98b10a7/segment', '1145c4d/library-segment'];
+const quickNames = ['98b10a7/segment', '12e7dc8/log-segment'];
 
 test('every release has an archive, every archive a check, and the last release a quick one', () => {
   assert.deepEqual(

@@ -6,7 +6,13 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { type KommanderNode, type NodeOptions, openNode, systemClock } from '../../../src/index.ts';
+import {
+  type Finding,
+  type KommanderNode,
+  type NodeOptions,
+  openNode,
+  systemClock,
+} from '../../../src/index.ts';
 import type { Queue } from '../../../src/recipes/index.ts';
 import { memoryNetwork } from '../../../src/transport/memory.ts';
 import { durableWal } from '../../../src/wal/durable.ts';
@@ -50,6 +56,10 @@ export function openerOf(
     t.after(() => node.close());
     return node;
   };
+}
+
+export async function findingsAt(node: KommanderNode, cause: Finding['cause']): Promise<Finding[]> {
+  return (await node.explain()).findings.filter((finding) => finding.cause === cause);
 }
 
 /** Names in the archives end with `soon` (half an hour) or `late` (days), if they have an end. */

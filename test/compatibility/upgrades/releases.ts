@@ -9,13 +9,14 @@ import { linkPackages, releaseParts, unpackCommit } from '../../support/release-
 
 /** The generation of each release, by its commit. */
 export const releases: ReadonlyMap<string, number> = new Map([
-  ['98b10a7', 1],
-  ['e37f017', 5],
-  ['e6bd94c', 6],
-  ['7c0c24c', 7],
-  ['9068625', 8],
-  ['df12ee8', 9],
-  ['1145c4d', 10],
+  ['98b10a7', 1], // 0.1.0
+  ['e37f017', 5], // 0.2.0
+  ['e6bd94c', 6], // 0.3.0
+  ['7c0c24c', 7], // 0.4.0
+  ['9068625', 8], // 0.5.0
+  ['df12ee8', 9], // 0.6.0
+  ['1145c4d', 10], // 0.7.0
+  ['12e7dc8', 11], // 0.8.0
 ]);
 
 const root = join(import.meta.dirname, '../../..');
