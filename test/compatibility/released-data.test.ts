@@ -2,10 +2,12 @@
 // archives in test/fixtures/releases, so these files never change.
 
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
 import { existsSync, globSync, readFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
+import { pipeline } from 'node:stream/promises';
 import { type TestContext, test } from 'node:test';
+import { unpackTar } from 'modern-tar/fs';
+import xz from 'xz-decompress';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { releases } from './upgrades/releases.ts';
 import { assertBuildsWhole } from './upgrades/stored-builds.ts';
@@ -72,9 +74,8 @@ for (const [name, check] of Object.entries(checks)) {
   const mark = quickNames.includes(name) ? '' : ' (slow)';
   test(`what a release stored in ${name} opens whole, and takes new writes${mark}`, async (t) => {
     const directory = temporaryDirectory(t);
-    // The tar of Git for Windows would take the drive in a path for a host.
-    const input = readFileSync(join(fixtures, `${name}.tar.xz`));
-    execFileSync('tar', ['xJf', '-'], { cwd: directory, input });
+    const archive = new Blob([readFileSync(join(fixtures, `${name}.tar.xz`))]);
+    await pipeline(new xz.XzReadableStream(archive.stream()), unpackTar(directory));
     // The later archives have a folder of their own name.
     const inner = join(directory, basename(name));
     await check(t, existsSync(inner) ? inner : directory);
