@@ -8,9 +8,10 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import process from 'node:process';
 import { NodeProcess } from '../test/server/node-process.ts';
-import { eventually, isReady } from '../test/server/support.ts';
+import { isReady } from '../test/server/support.ts';
 import { root } from '../test/support/pages.ts';
 import { freePorts } from '../test/support/ports.ts';
+import { until } from '../test/support/until.ts';
 
 const packages = ['@keyv/test-suite@2.1.2', 'keyv@5.6.0', 'vitest@4.1.12'];
 
@@ -44,7 +45,7 @@ const [port, httpPort] = await freePorts(2);
 const flags = ['--members', `a=127.0.0.1:${port}`, '--data', data, '--stop-with-parent'];
 const server = new NodeProcess('a', `127.0.0.1:${httpPort}`, flags);
 try {
-  await eventually('the server is ready', () => isReady(server.url));
+  await until('the server is ready', () => isReady(server.url));
   writeFileSync(path.join(project, 'keyv.test.js'), testText(server.url));
   const words = [vitest, 'run', '--root', project, '--testTimeout', '20000'];
   const suite = spawn(process.execPath, words, { stdio: 'inherit' });

@@ -12,7 +12,7 @@ import {
   type RegistryBackend,
   registryRules,
 } from '../../test/support/registry-rules.ts';
-import { until } from '../../test/support/registry-servers.ts';
+import { until } from '../../test/support/until.ts';
 import { isKommanderError } from '../base/errors.ts';
 import { virtualClock } from '../testing/virtual-clock.ts';
 import { type ConsulDiscoveryOptions, consulDiscovery } from './consul.ts';

@@ -9,8 +9,8 @@ import {
   type RegistryServer,
   skipWithout,
   startServer,
-  until,
 } from '../../test/support/registry-servers.ts';
+import { until } from '../../test/support/until.ts';
 import { isKommanderError } from '../base/errors.ts';
 import type { DiscoveredNode, DiscoveryContext } from '../ports/discovery.ts';
 import type { ObservedEvent } from '../ports/observer.ts';

@@ -16,8 +16,8 @@ import {
   type RegistryServer,
   skipWithout,
   startServer,
-  until,
 } from '../../test/support/registry-servers.ts';
+import { until } from '../../test/support/until.ts';
 import { isKommanderError } from '../base/errors.ts';
 import { type EtcdDiscoveryOptions, etcdDiscovery } from './etcd.ts';
 import { fieldOf, listOf } from './registry/http-caller.ts';

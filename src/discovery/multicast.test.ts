@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
 import { createSocket } from 'node:dgram';
 import { type TestContext, test } from 'node:test';
+import { until } from '../../test/support/until.ts';
 import { isKommanderError } from '../base/errors.ts';
 import type { DiscoveredNode, DiscoveryContext } from '../ports/discovery.ts';
 import type { ObservedEvent } from '../ports/observer.ts';
@@ -298,7 +299,7 @@ test('what waits in the socket while the process is held up is heard before anyb
   await discovery.open((nodes) => reports.push(textOf(nodes)), contextOf('a', {}, clock));
   const said = { kind: 'here', nodeId: 'b', startId: 'b', endpoint: '127.0.0.1:98' } as const;
   sendWhileHeldUp(encodeAnnouncement(open, { ...said, stamp: 1 }), { to: ownPort, heldUpMs: 0 });
-  while (reports.length < 2) await new Promise((resolve) => setTimeout(resolve, 2));
+  await until(() => reports.length >= 2);
   const before = deferredCount;
   sendWhileHeldUp(encodeAnnouncement(open, { ...said, stamp: 2 }), {
     to: ownPort,

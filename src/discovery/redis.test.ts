@@ -20,8 +20,8 @@ import {
   type ServerCommand,
   skipWithout,
   startServer,
-  until,
 } from '../../test/support/registry-servers.ts';
+import { until } from '../../test/support/until.ts';
 import { isKommanderError } from '../base/errors.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { importRedis } from './redis/client.ts';

@@ -8,9 +8,10 @@ import type { ComparisonJson, VerificationJson } from '../../src/http/operators/
 import { KeyValueMachine } from '../../src/server/keys/store/machine.ts';
 import { withFlippedBit } from '../accidents/flipped-bit.ts';
 import { ServersInProcess, singleServer } from '../server/in-process.ts';
-import { eventually, isReady } from '../server/support.ts';
+import { isReady } from '../server/support.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
+import { until } from '../support/until.ts';
 import { scriptedNode } from './support.ts';
 
 const equal: ComparisonJson = {
@@ -25,7 +26,7 @@ test('verify names the replica that differs, and only a confirmed rebuild overwr
   const flags = { members, wal: 'memory', partitions: '1', http: '127.0.0.1:0' };
   const urls = new Map<string, string>();
   for (const id of 'abc') urls.set(id, (await servers.open(id, flags)).url);
-  for (const url of urls.values()) await eventually('ready', () => isReady(url));
+  for (const url of urls.values()) await until('ready', () => isReady(url));
   const run = (line: string, at = 'a') => runCommand([...line.split(' '), `--url=${urls.get(at)}`]);
   assert.partialDeepStrictEqual(await run('verify'), { code: 0, stderr: '' });
 

@@ -21,6 +21,7 @@ import { loadSqlite } from '../../src/wal/directory/node-sqlite.ts';
 import { type Outcome, runCommand } from '../support/command-line.ts';
 import { type PortCluster, portCluster, portTokens } from '../support/port-cluster.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { until } from '../support/until.ts';
 
 const columns = 'i INTEGER, r REAL, t TEXT, b BLOB, n NUMERIC, d DATE, a';
 const shop = defineMachine({
@@ -252,13 +253,13 @@ test('all partitions are exported, unless one is merged before its turn', async 
 
 test('exports are few, need full access, and end when they are abandoned', async (t) => {
   assert.equal((await paused({ service: 'shop' }, portTokens.readOnly)).status, 403);
-  limit(t, exportLimits, { countMax: 1 });
+  limit(t, exportLimits, { countMax: 1, idleMs: 3_600_000 });
   const first = await paused({ service: 'shop', table: 'large' });
   const small = ['shop', '--export', '-', '--table', 'notes', '--format', 'csv'];
   assert.match((await run(small)).stderr, /the maximum; try again.*output is not complete/);
   await first.cancel();
   // The idle time is longer than the test may take.
-  while ((await run(small)).code !== 0);
+  await until(async () => (await run(small)).code === 0);
 });
 
 test('a replica gives up a state that nobody fetches', async (t) => {

@@ -9,7 +9,6 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { after, before, beforeEach, type TestContext, test } from 'node:test';
-import { setTimeout } from 'node:timers/promises';
 import { futileRoundsMax } from '../../src/cli/commands/sql-import.ts';
 import { batchLimits } from '../../src/cli/import/batches.ts';
 import { groupLimits } from '../../src/cli/import/order.ts';
@@ -19,6 +18,7 @@ import { sqlite } from '../../src/sqlite/index.ts';
 import { type Outcome, runCommand } from '../support/command-line.ts';
 import { type PortCluster, portCluster, portTokens } from '../support/port-cluster.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { until } from '../support/until.ts';
 
 /** Nothing in this table keeps a row from being there twice. */
 const visits = defineMachine({
@@ -264,8 +264,7 @@ test('rows that refer to each other are imported together, across the ends of ba
     (await cluster.node(nodeId).upgradeStatus()).features.some(
       ({ name, state }) => name === 'importCycles' && state === 'inUse',
     );
-  while (!(await isUsed('a')) && !(await isUsed('b')))
-    await setTimeout(20, undefined, { signal: t.signal });
+  await until(async () => (await isUsed('a')) || isUsed('b'), 20);
 });
 
 test('a cycle that is too large, a refused row of a cycle and an orphan are named', async (t) => {

@@ -9,9 +9,9 @@ import { test } from 'node:test';
 import { runUnderLease } from '../../src/cli/running/under-lease.ts';
 import { createClient } from '../../src/client/with-recipes.ts';
 import { singleServer } from '../server/in-process.ts';
-import { eventually } from '../server/support.ts';
 import { entryFile, runCommand } from '../support/command-line.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { until } from '../support/until.ts';
 
 const skip = process.platform === 'win32' && 'it needs a shell and process groups';
 
@@ -21,12 +21,12 @@ function stubborn(file: string): string[] {
 }
 
 async function idIn(file: string): Promise<number> {
-  await eventually('the program runs', () => existsSync(file));
+  await until('the program runs', () => existsSync(file));
   return Number(readFileSync(file, 'utf8'));
 }
 
 function endOf(processId: number): Promise<void> {
-  return eventually('the process has ended', () => {
+  return until('the process has ended', () => {
     try {
       process.kill(processId, 0);
       // In a container, nobody may collect an orphan.
@@ -89,7 +89,7 @@ test('commands under a lease (slow)', { skip }, async (t) => {
     t.after(() => command.kill('SIGKILL'));
     const child = await idIn(file);
     command.kill('SIGUSR2');
-    await eventually('the signal has arrived', () => existsSync(`${file}.signal`));
+    await until('the signal has arrived', () => existsSync(`${file}.signal`));
     command.kill('SIGKILL');
     await once(command, 'exit');
     await endOf(child);

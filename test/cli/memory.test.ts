@@ -11,10 +11,11 @@ import type { NodeReport } from '../../src/index.ts';
 import { storedStates } from '../../src/offline/stores/state-sizes.ts';
 import { openServer } from '../../src/server/serve/serve.ts';
 import { singleServer } from '../server/in-process.ts';
-import { eventually, isReady, serveOptions } from '../server/support.ts';
+import { isReady, serveOptions } from '../server/support.ts';
 import { runCommand, startCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { until } from '../support/until.ts';
 import { scriptedNode } from './support.ts';
 
 const mib = 1_048_576;
@@ -29,7 +30,7 @@ test('a server at its quota refuses puts, says so everywhere, stays ready, and t
   };
   assert.match((await run('doctor')).stdout, /ok +memory +heap .* states 0 KiB of 4 KiB/);
   await run(`put large ${'x'.repeat(5_000)}`);
-  await eventually('it is full', async () => (await run('status')).stdout.includes('a is full'));
+  await until('it is full', async () => (await run('status')).stdout.includes('a is full'));
   assert.equal(await statusOf('PUT', '/v1/kv/k', 'v'), 507);
   assert.equal(await statusOf('GET', '/v1/kv/large'), 200);
   assert.equal(await statusOf('GET', '/readyz'), 200);
@@ -43,7 +44,7 @@ test('a server at its quota refuses puts, says so everywhere, stays ready, and t
   const body = '[{"op":"put","key":"k","value":"v"},{"op":"delete","key":"large"}]';
   const batch = await (await fetch(`${url}/v1/kv`, { method: 'POST', body })).text();
   assert.match(batch, /"at":0,"error":\{"code":"MEMORY_FULL".*"at":1,"partition":1/s);
-  await eventually('puts go on', async () => (await statusOf('PUT', '/v1/kv/k', 'v')) === 200);
+  await until('puts go on', async () => (await statusOf('PUT', '/v1/kv/k', 'v')) === 200);
 });
 
 test('a put that is refused for lack of memory is offered to no other node (slow)', async (t) => {
@@ -61,14 +62,14 @@ test('a server whose state does not fit ends with what it needs and exit code 4,
   const options = serveOptions('a', { a: raft }, { ...changes, memoryGuard: false });
   const server = await openServer(options, () => {});
   t.after(() => server.close());
-  await eventually('ready', () => isReady(`http://${server.http}`));
+  await until('ready', () => isReady(`http://${server.http}`));
   const put = await runCommand(['put', 'k', 'v', '--url', server.http]);
   assert.equal(put.code, 0, 'without the guard nothing is refused');
   const body = new Uint8Array(mib);
   for (let count = 0; count < 40; count++)
     await fetch(`http://${server.http}/v1/kv/${count}`, { method: 'PUT', body });
   await server.node.checkpoint(1);
-  await eventually('it is stored', async () => (await storedStates(data)).length > 0);
+  await until('it is stored', async () => (await storedStates(data)).length > 0);
   await server.close();
 
   const flags = [

@@ -5,10 +5,11 @@ import type { ServerResponse } from 'node:http';
 import { type TestContext, test } from 'node:test';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { ServersInProcess } from '../server/in-process.ts';
-import { eventually, isReady } from '../server/support.ts';
+import { isReady } from '../server/support.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { until } from '../support/until.ts';
 import { jsonLines, scriptedNode } from './support.ts';
 
 /** A node whose change takes ten seconds, and ends at the second poll. */
@@ -90,7 +91,7 @@ test('backup, restore and the commands for stores say how far they are (slow)', 
     wal: 'segment',
     partitions: '1',
   });
-  await eventually('it is ready', () => isReady(url));
+  await until('it is ready', () => isReady(url));
   await runCommand(['put', 'k', 'v', '--url', url]);
   const copy = await (await fetch(`${url}/v1/backup`, { method: 'POST' })).bytes();
   await servers[Symbol.asyncDispose]();

@@ -16,11 +16,11 @@ import { type TestContext, test } from 'node:test';
 import { createClient } from '../../src/client/with-recipes.ts';
 import { ServersInProcess, singleServer } from '../server/in-process.ts';
 import { allReady, NodeProcess } from '../server/node-process.ts';
-import { eventually } from '../server/support.ts';
 import { root } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
 import { skipWithout } from '../support/registry-servers.ts';
 import { sized } from '../support/test-size.ts';
+import { until } from '../support/until.ts';
 
 const token = 'the-token-of-the-test';
 
@@ -187,7 +187,7 @@ test('every write takes effect once and is watched once, while answers are lost,
   await allReady([a]);
   const change = async (what: string, body: string): Promise<boolean> =>
     (await fetch(`${a.url}/v1/partitions/1/${what}`, { method: 'POST', body })).ok;
-  await eventually('a leads', () => change('transfer', '{"to":"a"}'));
+  await until('a leads', () => change('transfer', '{"to":"a"}'));
   let answerCount = 0;
   const urls = await Promise.all(
     [a, ...others].map(({ url }) => lossy(t, url, () => ++answerCount % 4 === 0)),
@@ -209,7 +209,7 @@ test('every write takes effect once and is watched once, while answers are lost,
     });
     await Promise.all(writers);
   }
-  await writeDuring(() => eventually('it splits', () => change('split', '')));
+  await writeDuring(() => until('it splits', () => change('split', '')));
   await writeDuring(() => a.end('SIGKILL'));
   assert.ok(repeatedCount > 0);
 

@@ -11,12 +11,12 @@ import { test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { createClient } from '../../src/client/with-recipes.ts';
 import { allReady, assertKeys, entryFile, NodeProcess, writeKeys } from '../server/node-process.ts';
-import { eventually } from '../server/support.ts';
 import { runCommand } from '../support/command-line.ts';
 import { root } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { onlyInSoak } from '../support/test-size.ts';
+import { until } from '../support/until.ts';
 import { checkOut, releases } from './upgrades/releases.ts';
 
 /** Of the released clusters. */
@@ -90,10 +90,7 @@ test('joins, removals and splits are refused while a node of a release without t
       assert.equal(split.code, 1, split.stdout);
       assert.match(split.stderr, /earlier version.*upgrade/);
       const refused = start('d', joining(asked));
-      await eventually(
-        'd is refused',
-        () => refused.hasEnded && /^kommander: /m.test(refused.stderr),
-      );
+      await until('d is refused', () => refused.hasEnded && /^kommander: /m.test(refused.stderr));
       assert.match(refused.stderr, /^kommander: .*earlier (version|release).*upgrade/m);
     }
     for (const node of nodes) await assertClientServed(node, `client-${nodeId}-${node.nodeId}`);
@@ -110,7 +107,7 @@ test('joins, removals and splits are refused while a node of a release without t
   const d = start('d', joining(0));
   await allReady([d]);
   await succeed(['members', 'remove', 'b'], d);
-  await eventually('b exits', () => nodes[1]?.child.exitCode === 0);
+  await until('b exits', () => nodes[1]?.child.exitCode === 0);
   await writeKeys(d, 'after', 20);
   for (const nodeId of nodeIds) await assertKeys(d, `before-${nodeId}`, 20);
 

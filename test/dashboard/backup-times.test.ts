@@ -15,9 +15,9 @@ import {
 } from '../../src/http/operators/backup-times.ts';
 import { listBackup } from '../../src/offline/index.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
-import { eventually } from '../server/support.ts';
 import { portCluster } from '../support/port-cluster.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { until } from '../support/until.ts';
 import { machines } from './shop.ts';
 
 test('the times are those of the store, kept for a while, and none of another cluster', async (t) => {
@@ -28,7 +28,7 @@ test('the times are those of the store, kept for a while, and none of another cl
       a: { machines: { stock: machines.stock }, backup: { to } },
     });
     const node = cluster.node('a');
-    await eventually('there is a cut', async () => node.status().backup?.newestCutMs !== undefined);
+    await until('there is a cut', async () => node.status().backup?.newestCutMs !== undefined);
     status = node.status();
   }
   let nowMs = 0;

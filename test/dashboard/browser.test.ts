@@ -12,9 +12,9 @@ import { must } from '../../src/base/assert.ts';
 import { type ClusterOverview, restoreBackup } from '../../src/index.ts';
 import { durableEngines } from '../../src/wal/durable.ts';
 import { singleServer } from '../server/in-process.ts';
-import { eventually } from '../server/support.ts';
 import { openBrowser, skipWithoutBrowser } from '../support/browser.ts';
 import { freePorts } from '../support/ports.ts';
+import { until } from '../support/until.ts';
 import {
   Cluster,
   desktop,
@@ -101,7 +101,7 @@ suite('the dashboard', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
     await shows(page, '3 of 3 nodes report. 5 of 5 partitions have a leader.');
     await shows(card('b'), /Leads\s+\d of 5\s+Disk free\s+[\d.]+ .iB/);
     await shows(card('b'), /(Heap|Memory) [\d.]+ .iB of [\d.]+ .iB\s+\d+ % full/);
-    await eventually('writes are shown', async () => {
+    await until('writes are shown', async () => {
       await Promise.all([cluster.useKey('k'), pause(300)]);
       return Number(await page.locator('figure dd').first().textContent()) > 0;
     });

@@ -12,9 +12,10 @@ import type { Locator, Page } from 'playwright-core';
 import { must } from '../../src/base/assert.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
 import { openServer, type Server } from '../../src/server/serve/serve.ts';
-import { eventually, isReady } from '../server/support.ts';
+import { isReady } from '../server/support.ts';
 import { root } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
+import { until } from '../support/until.ts';
 
 export const tokens = {
   full: 'the-token-that-acts',
@@ -37,7 +38,7 @@ export class Cluster {
     const ids = ['a', 'b', 'c'];
     const members = (await freePorts(3)).map((port, at) => `${ids[at]}=127.0.0.1:${port}`).join();
     await Promise.all(ids.map((id) => this.open(id, { members, partitions: '4' })));
-    for (const id of ids) await eventually('it is ready', () => isReady(this.url(id)));
+    for (const id of ids) await until('it is ready', () => isReady(this.url(id)));
   }
 
   async open(nodeId: string, flags: Readonly<Record<string, string>>): Promise<void> {

@@ -13,8 +13,8 @@ import { after, before, beforeEach, suite, type TestContext, test } from 'node:t
 import type { Browser, Locator, Page } from 'playwright-core';
 import { hrefOf, type Query } from '../../src/dashboard/address.ts';
 import { type KommanderNode, openNode } from '../../src/index.ts';
-import { eventually } from '../server/support.ts';
 import { openBrowser, skipWithoutBrowser } from '../support/browser.ts';
+import { until } from '../support/until.ts';
 import {
   desktop,
   follow,
@@ -260,7 +260,7 @@ suite('the pages of the dashboard', { skip: skipWithoutBrowser, timeout: 600_000
     await shows(page, `${failedCount + 3} in all`);
     await check('workflows');
     await follow(page, 'Older');
-    await eventually(
+    await until(
       'the rest is shown',
       async () => (await table('Runs').locator('tbody tr').count()) === 5,
     );
@@ -299,7 +299,7 @@ suite('the pages of the dashboard', { skip: skipWithoutBrowser, timeout: 600_000
     await shows(table('Events'), markup);
     await check('events');
     await act('Retry all', 'Retry all', `${failedCount} events were retried.`);
-    await eventually('all are mailed', async () => shop.world.mailed.length === failedCount);
+    await until('all are mailed', async () => shop.world.mailed.length === failedCount);
     await visit(['services', 'stock', 'messages']);
     await table('Messages').getByRole('checkbox').nth(1).press('Space');
     await check('messages');

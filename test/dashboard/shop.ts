@@ -6,7 +6,7 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { command, defineMachine, type KommanderNode } from '../../src/index.ts';
 import { openRecipes, recipeMachine } from '../../src/recipes/index.ts';
 import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
-import { eventually } from '../server/support.ts';
+import { until } from '../support/until.ts';
 
 export const markup = '<img src=x onerror=alert(1)>';
 /** Has all that means something in an address. */
@@ -111,7 +111,7 @@ export async function openShop(node: KommanderNode, { failedCount, stepMs = 0 }:
     );
   await assert.rejects(flows.run(payout, true, { id: 'payout-refunded' }));
   for (const id of [oddId, 'order-17']) await assert.rejects(flows.run(checkout, order, { id }));
-  await eventually('the events and messages have failed', async () => {
+  await until('the events and messages have failed', async () => {
     const limit = 1_000;
     const lists = [
       node.failedEvents(carts, 'mailer', { limit }),

@@ -6,8 +6,9 @@ import { writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { createClient } from 'kommander/client';
 import type { blog } from '../../examples/blog/blog.ts';
+import { untilPasses } from '../support/until.ts';
 import { type Store, underLoad } from './load.ts';
-import { passed, shell, soon, startServer } from './programs.ts';
+import { passed, shell, startServer } from './programs.ts';
 
 /** The guide's commands take it from the variable KIND. */
 export type Kind = 'module' | 'program';
@@ -61,13 +62,13 @@ export function flagsOf({ urls, flags }: Deployment): string {
 
 async function checkKind(deployment: Deployment, kind: Kind): Promise<void> {
   if (kind === 'module') {
-    for (const url of deployment.webUrls) await soon(() => assert.rejects(fetch(url)));
+    for (const url of deployment.webUrls) await untilPasses(() => assert.rejects(fetch(url)));
     assert.ok(await callers(deployment).write(crypto.randomUUID()));
     passed('kommander serve runs the module');
     return;
   }
   for (const url of deployment.webUrls)
-    await soon(async () => assert.equal((await fetch(`${url}/articles`)).status, 200));
+    await untilPasses(async () => assert.equal((await fetch(`${url}/articles`)).status, 200));
   const store = visitors(deployment);
   const figures = await underLoad(store, () => deployment.restart());
   passed(`the program is restarted among visitors: ${figures}, ${store.repeatCount} repeated`);
@@ -109,7 +110,7 @@ async function checkBackup(deployment: Deployment): Promise<void> {
   const flags = flagsOf(deployment);
   const articles = await articlesAt(flags);
   const sinceMs = Date.now();
-  await soon(async () => {
+  await untilPasses(async () => {
     await callers(deployment).write(crypto.randomUUID());
     const status = await shell(`kommander status --output json ${flags}`);
     const { backup } = JSON.parse(status) as { backup?: { newestCutMs?: number } };
@@ -121,7 +122,7 @@ async function checkBackup(deployment: Deployment): Promise<void> {
   const address = '127.0.0.1:7199';
   const module = path.resolve(projectFolder, 'blog.ts');
   startServer('kommander', ['serve', module, '--data', 'restored', '--http', address]);
-  await soon(async () => assert.ok((await fetch(`http://${address}/readyz`)).ok));
+  await untilPasses(async () => assert.ok((await fetch(`http://${address}/readyz`)).ok));
   const restored = await articlesAt(`--url ${address}`);
   for (const [slug, id] of articles) assert.equal(restored.get(slug), id, slug);
   passed(`a restore from the continuous backup has all ${articles.size} articles`);

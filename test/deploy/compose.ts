@@ -6,13 +6,14 @@ import { existsSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { must } from '../../src/base/assert.ts';
 import { createClient } from '../../src/client/with-recipes.ts';
+import { untilPasses } from '../support/until.ts';
 import { checkBlog, type Kind } from './blog.ts';
 import { bind, type Container, type Environment, fileSystem, startContainer } from './container.ts';
 import { checkHeap, heapLimitCode } from './heap.ts';
 import type { Image } from './image.ts';
 import { keyStore, underLoad } from './load.ts';
 import { forward, type Network, openNetwork, type Plug } from './network.ts';
-import { copyRecipe, guideCommands, passed, run, shell, soon } from './programs.ts';
+import { copyRecipe, guideCommands, passed, run, shell } from './programs.ts';
 
 interface Service {
   readonly image: string;
@@ -120,7 +121,7 @@ async function replaceEach(project: Project): Promise<void> {
 
 async function checkStart(project: Project): Promise<void> {
   const a = await up(project, 'a');
-  await soon(() => assert.match(a.output(), /kommander ready .* wal=segment/));
+  await untilPasses(() => assert.match(a.output(), /kommander ready .* wal=segment/));
   await assert.rejects(a.exec(...project.image.healthCheck), { code: 1, stdout: /forming/ });
   const [b] = await Promise.all([up(project, 'b'), up(project, 'c')]);
   await healthy(project);
@@ -134,7 +135,7 @@ async function checkStart(project: Project): Promise<void> {
   );
   await assert.rejects(a.exec('node', '-e', 'fs.mkdirSync("/new")'), /EROFS/);
   await a.signal('HUP');
-  await soon(() => assert.match(a.output(), /settings-reloaded/));
+  await untilPasses(() => assert.match(a.output(), /settings-reloaded/));
   passed('process 1 is not root, has a read-only root, and reloads on SIGHUP');
 
   const memoryBytes = Number(project.services.a?.mem_limit);
@@ -180,7 +181,7 @@ async function checkStaleName(project: Project): Promise<void> {
   await down(project, 'a');
   const a = await up(project, 'a');
   const stdout = /\["a member has not found this node yet"\]/;
-  await soon(() => assert.rejects(a.exec(...image.healthCheck), { stdout }));
+  await untilPasses(() => assert.rejects(a.exec(...image.healthCheck), { stdout }));
   await sleep(5_000);
   await assert.rejects(a.exec(...image.healthCheck), { stdout });
   forget();
@@ -246,5 +247,6 @@ function publishNames({ network, running }: Project): void {
 }
 
 async function healthy({ image, running }: Project): Promise<void> {
-  for (const each of running.values()) await soon(() => each.exec(...image.healthCheck), 2_000);
+  for (const each of running.values())
+    await untilPasses(() => each.exec(...image.healthCheck), 2_000);
 }

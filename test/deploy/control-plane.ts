@@ -6,8 +6,9 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { setDefaultCACertificates } from 'node:tls';
 import { writeCertificates } from '../../src/cli/certificates/certificates.ts';
+import { untilPasses } from '../support/until.ts';
 import { bridgeAddress } from './network.ts';
-import { soon, startServer } from './programs.ts';
+import { startServer } from './programs.ts';
 
 const server = 'https://127.0.0.1:6443';
 const token = crypto.randomUUID();
@@ -37,7 +38,7 @@ export async function startControlPlane(): Promise<void> {
     '--service-account-key-file=control/api.pem',
     '--service-account-signing-key-file=control/api.key',
   ]);
-  await soon(() => ask('GET /api/v1/namespaces/default'));
+  await untilPasses(() => ask('GET /api/v1/namespaces/default'));
   startServer('kube-controller-manager', [
     '--kubeconfig=control/config',
     '--leader-elect=false',

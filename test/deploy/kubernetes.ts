@@ -7,6 +7,7 @@ import { setDefaultCACertificates } from 'node:tls';
 import { must } from '../../src/base/assert.ts';
 import { createClient } from '../../src/client/with-recipes.ts';
 import { s3Bucket, s3Keys, s3Region, startS3 } from '../support/s3-servers.ts';
+import { untilPasses } from '../support/until.ts';
 import { checkBlog } from './blog.ts';
 import { ask, startControlPlane } from './control-plane.ts';
 import type { Image } from './image.ts';
@@ -14,7 +15,7 @@ import { domain, type Kubelet, startKubelet } from './kubelet.ts';
 import { keyStore, underLoad } from './load.ts';
 import { bridgeAddress, forward, openNetwork } from './network.ts';
 import { namespacePath } from './pod.ts';
-import { copyRecipe, guideCommands, passed, shell, soon } from './programs.ts';
+import { copyRecipe, guideCommands, passed, shell } from './programs.ts';
 
 const url = 'https://kommander.kommander.svc:7101';
 
@@ -22,9 +23,9 @@ export async function check(image: Image): Promise<void> {
   const kubelet = await startCluster(image);
   await install();
   await inPod(kubelet, ...image.healthCheck);
-  await soon(() => inPod(kubelet, 'kommander', 'explain'));
+  await untilPasses(() => inPod(kubelet, 'kommander', 'explain'));
   await inPod(kubelet, 'kommander', 'put', 'greeting', 'hello');
-  await soon(async () => assert.equal((await fetch(`${url}/v1/status`)).status, 401));
+  await untilPasses(async () => assert.equal((await fetch(`${url}/v1/status`)).status, 401));
   passed('the manifests are admitted as restricted; three pods form a cluster that needs a token');
 
   const client = newClient();
@@ -36,7 +37,7 @@ export async function check(image: Image): Promise<void> {
   passed(`a pod without its volume is readmitted: ${await loaded(loseVolume)}`);
 
   await follow('Change credentials');
-  await soon(() => newClient().status());
+  await untilPasses(() => newClient().status());
   passed('a new token in the secret works without a restart');
 
   await shell('kubectl -n kommander delete pod --all --wait=false');
@@ -56,7 +57,7 @@ export async function checkWithBlog(image: Image): Promise<void> {
   process.env.KIND = 'program';
   await follow('Choose what the pods run');
   await install();
-  await soon(() => inPod(kubelet, 'kommander', 'status'));
+  await untilPasses(() => inPod(kubelet, 'kommander', 'status'));
   await checkBlog({
     kind: 'program',
     urls: [url],
@@ -113,7 +114,7 @@ async function drain(kubelet: Kubelet): Promise<void> {
       kind: 'Eviction',
       metadata: { name },
     });
-  await soon(() => evict('kommander-1'));
+  await untilPasses(() => evict('kommander-1'));
   await assert.rejects(evict('kommander-2'), /disruption budget/);
   await readyCount(kubelet, 2);
   await readyCount(kubelet, 3);
@@ -132,7 +133,7 @@ async function loseVolume(kubelet: Kubelet): Promise<void> {
     kubectl -n kommander delete pvc data-kommander-2
     rm -r volumes/data-kommander-2
     kubectl -n kommander scale statefulset kommander --replicas 3`);
-  await soon(() =>
+  await untilPasses(() =>
     assert.match(kubelet.running.get('kommander-2')?.output() ?? '', /node-refused/),
   );
   assert.equal(kubelet.ready.size, 2);
@@ -158,5 +159,5 @@ function inPod({ running }: Kubelet, ...command: readonly string[]): Promise<str
 }
 
 function readyCount({ ready }: Kubelet, count: number): Promise<void> {
-  return soon(() => assert.equal(ready.size, count));
+  return untilPasses(() => assert.equal(ready.size, count));
 }

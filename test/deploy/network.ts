@@ -7,8 +7,9 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
 import path from 'node:path';
 import { pipeline } from 'node:stream';
+import { untilPasses } from '../support/until.ts';
 import { bind, type Mount } from './container.ts';
-import { run, shell, soon, startServer } from './programs.ts';
+import { run, shell, startServer } from './programs.ts';
 
 export const bridgeAddress = '10.88.0.1';
 
@@ -46,7 +47,7 @@ export async function openNetwork(resolverLines = ''): Promise<Network> {
     ...['--no-daemon', '--conf-file=/dev/null', '--no-resolv', '--no-hosts', '--local=/#/'],
     `--addn-hosts=${path.resolve('records')}`,
   ]);
-  await soon(() => assert.match(readFileSync('dnsmasq.log', 'utf8'), /started/));
+  await untilPasses(() => assert.match(readFileSync('dnsmasq.log', 'utf8'), /started/));
   let lastNumber = 1;
   let published = '';
   return {

@@ -3,13 +3,11 @@
 import { execFile, spawn } from 'node:child_process';
 import { cpSync, mkdirSync, openSync, readFileSync } from 'node:fs';
 import path from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { must } from '../../src/base/assert.ts';
 
 export const projectRoot: string = path.join(import.meta.dirname, '../..');
-/** For every command and every wait. */
-const waitMsMax = 600_000;
+const commandMsMax = 600_000;
 
 /**
  * @returns its standard output.
@@ -17,7 +15,7 @@ const waitMsMax = 600_000;
  */
 export async function run(program: string, ...parameters: readonly string[]): Promise<string> {
   const running = promisify(execFile)(program, parameters, {
-    timeout: waitMsMax,
+    timeout: commandMsMax,
     maxBuffer: 2 ** 26,
   });
   running.child.stdin?.end();
@@ -37,22 +35,6 @@ export function startServer(
 ): ReturnType<typeof spawn> {
   const log = openSync(`${program}.log`, 'a');
   return spawn(program, parameters, { stdio: ['ignore', log, log] });
-}
-
-/** Repeats `attempt` until it does not throw. @throws its last error */
-export async function soon<Result>(
-  attempt: () => Result | Promise<Result>,
-  pauseMs = 500,
-): Promise<Result> {
-  const endMs = performance.now() + waitMsMax / 4;
-  for (;;) {
-    try {
-      return await attempt();
-    } catch (error) {
-      if (performance.now() > endMs) throw error;
-    }
-    await sleep(pauseMs);
-  }
 }
 
 /** The first block of commands below a heading of the guide to deployment. */

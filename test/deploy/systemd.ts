@@ -5,12 +5,13 @@ import assert from 'node:assert/strict';
 import { copyFileSync, readFileSync, writeFileSync } from 'node:fs';
 import { setDefaultCACertificates } from 'node:tls';
 import { createClient } from '../../src/client/with-recipes.ts';
+import { untilPasses } from '../support/until.ts';
 import { callers, checkBlog, type Deployment, flagsOf, type Kind, projectFolder } from './blog.ts';
 import { bind, fileSystem, type Mount, startContainer, systemRoot } from './container.ts';
 import type { Image } from './image.ts';
 import { keyStore, underLoad } from './load.ts';
 import { type Network, openNetwork } from './network.ts';
-import { copyRecipe, folder, guideCommands, passed, projectRoot, shell, soon } from './programs.ts';
+import { copyRecipe, folder, guideCommands, passed, projectRoot, shell } from './programs.ts';
 
 interface Machine {
   readonly host: string;
@@ -89,7 +90,7 @@ async function checkNextVersion(
   const figures = await underLoad(callers(deployment), async () => {
     await deployment.restart();
     const schema = (): Promise<string> => shell(`kommander sql blog ${flagsOf(deployment)}`);
-    await soon(async () => assert.match(await schema(), /articles_by_author/), 3_000);
+    await untilPasses(async () => assert.match(await schema(), /articles_by_author/), 3_000);
   });
   passed(`the next version migrates, on nodes with a thread of their own: ${figures}`);
   for (const machine of machines) {
@@ -183,20 +184,20 @@ function property(machine: Machine, name: string): Promise<string> {
 }
 
 function reaches(machine: Machine, properties: Readonly<Record<string, string>>): Promise<void> {
-  return soon(async () => {
+  return untilPasses(async () => {
     for (const [name, value] of Object.entries(properties))
       assert.equal(await property(machine, name), value);
   });
 }
 
 function logs(machine: Machine, line: RegExp): Promise<void> {
-  return soon(async () =>
+  return untilPasses(async () =>
     assert.match(await machine.shell('journalctl -u kommander -o cat'), line),
   );
 }
 
 function ready({ url }: Machine): Promise<void> {
-  return soon(async () =>
+  return untilPasses(async () =>
     assert.match(await (await fetch(`${url}/readyz`)).text(), /"ready":true/),
   );
 }
@@ -240,7 +241,7 @@ async function boot({ image, network, mounts }: Site, name: string): Promise<Mac
       fileSystem('cgroup', '/sys/fs/cgroup', 'rw'),
     ],
   });
-  await soon(() => container.exec('systemctl', 'is-active', 'systemd-journald'));
+  await untilPasses(() => container.exec('systemctl', 'is-active', 'systemd-journald'));
   await container.exec('journalctl', '--flush');
   const url = `https://${host}:7101`;
   return {

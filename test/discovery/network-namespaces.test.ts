@@ -11,8 +11,8 @@ import { fileURLToPath } from 'node:url';
 import { must } from '../../src/base/assert.ts';
 import type { MulticastOptions } from '../../src/discovery/multicast.ts';
 import type { MulticastNodeOptions, MulticastNodeReport } from '../fixtures/multicast-node.ts';
-import { eventually } from '../server/support.ts';
 import { type Namespace, networkNamespaces } from '../support/network-namespaces.ts';
+import { until } from '../support/until.ts';
 
 const fixture = fileURLToPath(new URL('../fixtures/multicast-node.ts', import.meta.url));
 
@@ -73,7 +73,7 @@ function startThree(
 
 async function allHave(nodes: readonly RunningNode[], text: string): Promise<void> {
   must(nodes[0], 'there are nodes').child.send(text);
-  await eventually(`all have ${text}`, () => nodes.every(({ entries }) => entries.includes(text)));
+  await until(`all have ${text}`, () => nodes.every(({ entries }) => entries.includes(text)));
 }
 
 const secrets = ['the secret of these machines'];
@@ -88,8 +88,8 @@ test('machines on one network form a cluster by multicast, lose who is unplugged
     multicast: ({ ipv4: [address = ''] }) => ({ ...quick, interfaces: [address], secrets }),
   });
   const everybody = 'a@10.77.0.1:8001 b@10.77.0.2:8001 c@10.77.0.3:8001';
-  await eventually('all are found', () => nodes.every(({ found }) => found === everybody));
-  await eventually('all know the leader', () => nodes.every(({ leader }) => leader !== undefined));
+  await until('all are found', () => nodes.every(({ found }) => found === everybody));
+  await until('all know the leader', () => nodes.every(({ leader }) => leader !== undefined));
   await allHave(nodes, 'one');
 
   // Another cluster with the same ids, and one that wants to take part and has no secret.
@@ -106,19 +106,19 @@ test('machines on one network form a cluster by multicast, lose who is unplugged
     listen: `${machine.ipv4[0]}:8002`,
     multicast: { interfaces: ['eth0'] },
   });
-  await eventually('the other cluster forms', () => other.leader === 'a');
-  await eventually('the intruder is told of', () =>
+  await until('the other cluster forms', () => other.leader === 'a');
+  await until('the intruder is told of', () =>
     nodes.every(({ events }) => events.includes('announcement-refused')),
   );
   assert.equal(other.found, `a@${machine.ipv4[0]}:8001`);
   assert.equal(intruder.leader, undefined);
 
   machines[2]?.setPlugged(0, false);
-  await eventually('c has expired', () => nodes[0]?.found === everybody.replace(/ c@.*/, ''));
-  await eventually('c hears only itself', () => nodes[2]?.found === 'c@10.77.0.3:8001');
+  await until('c has expired', () => nodes[0]?.found === everybody.replace(/ c@.*/, ''));
+  await until('c hears only itself', () => nodes[2]?.found === 'c@10.77.0.3:8001');
   await allHave(nodes.slice(0, 2), 'two');
   machines[2]?.setPlugged(0, true);
-  await eventually('all are found again', () => nodes.every(({ found }) => found === everybody));
+  await until('all are found again', () => nodes.every(({ found }) => found === everybody));
   await allHave(nodes, 'three');
   assert.ok(nodes.every(({ events }) => !events.includes('node-id-claimed-twice')));
 });
@@ -131,8 +131,8 @@ test('machines form a cluster by an IPv6 group', async (t) => {
     multicast: () => ({ ...quick, group: 'ff02::4b:4d44', port: 1_901 }),
   });
   const everybody = 'a@[fd77:1::1]:8001 b@[fd77:1::2]:8001 c@[fd77:1::3]:8001';
-  await eventually('all are found', () => nodes.every(({ found }) => found === everybody));
-  await eventually('all know the leader', () => nodes.every(({ leader }) => leader !== undefined));
+  await until('all are found', () => nodes.every(({ found }) => found === everybody));
+  await until('all know the leader', () => nodes.every(({ leader }) => leader !== undefined));
   await allHave(nodes, 'one');
 });
 
@@ -148,15 +148,15 @@ test('a machine on two networks hears each of them, one that comes later, and on
       ipv4[0] === '10.77.0.1' ? { ...quick, interfaces: [...ipv4] } : quick,
   });
   const [a, b, c] = ['a@10.77.0.1:8001', 'b@10.77.1.2:8001', 'c@10.77.0.3:8001'];
-  await eventually('a hears b, on the second network', () => nodes[0]?.found === `${a} ${b}`);
-  await eventually('c hears itself', () => nodes[2]?.found === c);
+  await until('a hears b, on the second network', () => nodes[0]?.found === `${a} ${b}`);
+  await until('c hears itself', () => nodes[2]?.found === c);
   machines[2]?.setPlugged(0, true);
-  await eventually('c hears a, on the first network', () => nodes[2]?.found === `${a} ${c}`);
-  await eventually('a hears both', () => nodes[0]?.found === `${a} ${b} ${c}`);
-  await eventually('b hears a, and c not', () => nodes[1]?.found === `${a} ${b}`);
+  await until('c hears a, on the first network', () => nodes[2]?.found === `${a} ${c}`);
+  await until('a hears both', () => nodes[0]?.found === `${a} ${b} ${c}`);
+  await until('b hears a, and c not', () => nodes[1]?.found === `${a} ${b}`);
   machines[2]?.replaceInterface(0);
   machines[1]?.setPlugged(0, true);
-  await eventually('c hears b by its new interface, and is heard', () =>
+  await until('c hears b by its new interface, and is heard', () =>
     nodes.every(({ found }) => found === `${a} ${b} ${c}`),
   );
 });

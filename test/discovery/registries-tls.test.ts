@@ -10,7 +10,6 @@ import { readFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import type { RegistryNodeReport } from '../fixtures/registry-node.ts';
-import { eventually } from '../server/support.ts';
 import { testCertificates } from '../support/certificates.ts';
 import { consulServer } from '../support/consul-server.ts';
 import { freePorts } from '../support/ports.ts';
@@ -22,6 +21,7 @@ import {
   startServer,
   type TlsServerFiles,
 } from '../support/registry-servers.ts';
+import { until } from '../support/until.ts';
 
 const fixture = fileURLToPath(new URL('../fixtures/registry-node.ts', import.meta.url));
 
@@ -96,9 +96,9 @@ for (const [scheme, { skip, start }] of Object.entries(registries)) {
     const a = announce(t, 'a', { option, caFile });
     const b = announce(t, 'b', { option, caFile });
     const stranger = announce(t, 'c', { option, caFile: undefined });
-    await eventually('a finds b', () => foundBy(a) === 'b');
-    await eventually('b finds a', () => foundBy(b) === 'a');
-    await eventually('c is told why it finds nobody', () => stranger.length > 0);
+    await until('a finds b', () => foundBy(a) === 'b');
+    await until('b finds a', () => foundBy(b) === 'a');
+    await until('c is told why it finds nobody', () => stranger.length > 0);
     const [said] = stranger;
     assert.ok(said?.kind === 'event' && said.name === 'registry-failing');
     assert.match(said.error, /certificate/);

@@ -10,7 +10,8 @@ import { createServiceClient, type LiveStore } from '../../src/client/with-recip
 import { fencesOf, filesOf, read } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
-import { edit, eventually, install, run, type Server, serve, untilReady } from './projects.ts';
+import { until, untilPasses } from '../support/until.ts';
+import { edit, install, run, type Server, serve, untilReady } from './projects.ts';
 
 interface Framework {
   /** As after `needs=` in the guide. */
@@ -104,7 +105,7 @@ for (const framework of frameworks) {
     await add('first');
     await shows('first');
     edit(path.join(cwd, folder, 'board.ts'), 'text]);', 'text.toUpperCase()]);');
-    await eventually(async () => (await add('later')).includes('LATER'), 'the edit runs');
+    await untilPasses(async () => assert.ok((await add('later')).includes('LATER')), 200);
     await shows('first,.*LATER');
     if (framework.hasPage)
       assert.match(await (await fetch(developing.url)).text(), /first,.*LATER/);
@@ -164,6 +165,6 @@ async function connect(t: TestContext, server: Server) {
   return {
     add: (text: string) => board.add({ room: 'lobby', text }).then(() => board.notes('lobby')),
     shows: (pattern: string) =>
-      eventually(() => String(store.getSnapshot().answer).match(pattern), `it shows ${pattern}`),
+      until(`it shows ${pattern}`, () => String(store.getSnapshot().answer).match(pattern)),
   };
 }

@@ -8,14 +8,14 @@ import { cpSync, existsSync, rmSync } from 'node:fs';
 import path from 'node:path';
 import process from 'node:process';
 import { type TestContext, test } from 'node:test';
-import { isDeepStrictEqual } from 'node:util';
 import type { Browser, BrowserContext, Page } from 'playwright-core';
 import { createClient } from '../../src/client/with-recipes.ts';
 import { openBrowser, skipWithoutBrowser } from '../support/browser.ts';
 import { root } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
-import { edit, eventually, install, run, serve, untilReady, waitMsMax } from './projects.ts';
+import { until, untilPasses, waitMsMax } from '../support/until.ts';
+import { edit, install, run, serve, untilReady } from './projects.ts';
 
 /** Tells `scripts/test-all.ts` that this host lacks something. */
 const cannotRunCode = 77;
@@ -55,12 +55,12 @@ async function develop(t: TestContext, browser: Browser, cwd: string): Promise<v
   await shows(page, ['milk']);
   edit(path.join(cwd, 'lib/lists.ts'), 'caller, text);', 'caller, text.toUpperCase());');
   // Next.js notices an edit only after a moment.
-  await eventually(async () => {
+  await untilPasses(async () => {
     const { length } = await itemsOf(page);
     await add(page, 'tea');
     await page.locator('li').nth(length).waitFor({ timeout: 10_000 });
-    return (await itemsOf(page)).at(-1) === 'TEA';
-  }, 'the edited command runs');
+    assert.equal((await itemsOf(page)).at(-1), 'TEA');
+  }, 200);
   await page.reload();
   assert.equal((await itemsOf(page))[0], 'milk');
   await page.close();
@@ -95,10 +95,10 @@ async function deploy(t: TestContext, browser: Browser, cwd: string): Promise<vo
   const urls = servers.map(({ url }) => `${url}/kommander`);
   const client = createClient({ urls, token: shared.TOKEN });
   // A ready node may be between two leaders, if starting Next.js has held up its event loop.
-  const leader = await eventually(async () => {
+  const leader = await until('the service has a leader', async () => {
     const { partitions } = await client.status();
     return servers.find(({ id }) => id === partitions.at(-1)?.leader);
-  }, 'the service has a leader');
+  });
   const [first = leader, second = leader] = servers.filter((server) => server !== leader);
 
   const atLeader = await signUp(t, browser, { url: leader.url, email: 'ada@example.com' });
@@ -164,6 +164,5 @@ function itemsOf(page: Page): Promise<string[]> {
 }
 
 async function shows(page: Page, items: readonly string[]): Promise<void> {
-  const isShown = async (): Promise<boolean> => isDeepStrictEqual(await itemsOf(page), items);
-  await eventually(isShown, `${page.url()} shows ${items.join()}`);
+  await untilPasses(async () => assert.deepEqual(await itemsOf(page), items), 200);
 }

@@ -7,13 +7,11 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import process from 'node:process';
 import type { TestContext } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { promisify } from 'node:util';
+import { isReady } from '../server/support.ts';
 import { root } from '../support/pages.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
-
-/** Only a failure takes this long, however busy the host is. */
-export const waitMsMax = 180_000;
+import { until, waitMsMax } from '../support/until.ts';
 
 type Variables = Readonly<Record<string, string>>;
 
@@ -56,7 +54,7 @@ export function serve(
   const closed = once(child, 'close').then(() => (hasEnded = true));
   async function end(signal: NodeJS.Signals): Promise<void> {
     if (!hasEnded && child.pid !== undefined) process.kill(-child.pid, signal);
-    await eventually(() => hasEnded, `${command} ends at ${signal}`);
+    await until(`${command} ends at ${signal}`, () => hasEnded);
     await closed;
   }
   t.after(async () => {
@@ -67,24 +65,7 @@ export function serve(
 }
 
 export async function untilReady({ url }: Server): Promise<void> {
-  await eventually(async () => (await fetch(`${url}/kommander/readyz`)).ok, `${url} is ready`);
-}
-
-/** Returns the first truthy answer. An error counts as false, until the time is over. */
-export async function eventually<Value>(
-  ask: () => Value | Promise<Value>,
-  what: string,
-): Promise<NonNullable<Value>> {
-  let cause: unknown;
-  for (const endMs = performance.now() + waitMsMax; performance.now() < endMs; await sleep(200)) {
-    try {
-      const answer = await ask();
-      if (answer) return answer;
-    } catch (error) {
-      cause = error;
-    }
-  }
-  throw new Error(`it never became true that ${what}`, { cause });
+  await until(`${url} is ready`, () => isReady(`${url}/kommander`), 200);
 }
 
 export function edit(file: string, from: string, to: string): void {

@@ -19,7 +19,6 @@ import { lockStoreForReading } from '../../src/wal/directory/store-lock.ts';
 import { encodeHardState, encodeMeta } from '../../src/wal/engine/record.ts';
 import { KeyKind, metaKey, partitionKey, runKey } from '../../src/wal/rocksdb/keys.ts';
 import { rocksdbWal } from '../../src/wal/rocksdb.ts';
-import { eventually } from '../server/support.ts';
 import { type Outcome, runCommand, startCommand } from '../support/command-line.ts';
 import { durableEngines } from '../support/durable-engines.ts';
 import { flipBlob } from '../support/sqlite-files.ts';
@@ -32,6 +31,7 @@ import {
   tamper,
 } from '../support/stored-directory.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { until } from '../support/until.ts';
 
 function wal(...parameters: readonly string[]): Promise<Outcome> {
   return runCommand(['wal', ...parameters]);
@@ -67,11 +67,11 @@ async function nodeStore(path: string, engine = 'rocksdb', machine?: StateMachin
   await node.replicate(1, 'long', utf8Bytes('ä'.repeat(500)));
   await node.replicate(1, 'none', new Uint8Array(0));
   await node.checkpoint(1);
-  await eventually('the system partition holds its genesis', () =>
+  await until('the system partition holds its genesis', () =>
     node.status().partitions.some((each) => each.partitionId === 0 && each.lastApplied === 2),
   );
   if (machine !== undefined) {
-    await eventually('the snapshot is the base of the log', () =>
+    await until('the snapshot is the base of the log', () =>
       node.status().partitions.some((each) => each.partitionId === 1 && each.compactedIndex === 6),
     );
   }

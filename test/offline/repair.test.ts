@@ -31,7 +31,7 @@ import { runKey } from '../../src/wal/rocksdb/keys.ts';
 import { segmentNumberOf } from '../../src/wal/segment/names.ts';
 import { StreamKind, tryReadRecord } from '../../src/wal/segment/record.ts';
 import { fakeService, openFakeApi } from '../server/fake-node.ts';
-import { eventually, isReady } from '../server/support.ts';
+import { isReady } from '../server/support.ts';
 import { imitatesWindows, likeWindows } from '../support/like-windows.ts';
 import { pretending } from '../support/other-platform.ts';
 import { flipBlob, tamper as tamperRows } from '../support/sqlite-files.ts';
@@ -44,6 +44,7 @@ import {
   flipped,
   tamper,
 } from '../support/stored-directory.ts';
+import { until } from '../support/until.ts';
 import { openCluster } from './server-cluster.ts';
 
 async function survey(path: string): Promise<StoreSurvey> {
@@ -199,7 +200,7 @@ for (const engine of ['rocksdb', 'segment', 'sqlite'] as const) {
     );
 
     await cluster.open('c');
-    await eventually('c is ready', () => isReady(cluster.url('c')));
+    await until('c is ready', () => isReady(cluster.url('c')));
     const expected = await cluster.contents('a');
     assert.equal(expected.size, 80);
     assert.deepEqual(await cluster.contents('c'), expected);

@@ -6,8 +6,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { openServer, type Server } from '../../src/server/serve/serve.ts';
-import { eventually, isReady, serveOptions, statusOf } from '../server/support.ts';
+import { isReady, serveOptions, statusOf } from '../server/support.ts';
 import { freePorts } from '../support/ports.ts';
+import { until } from '../support/until.ts';
 
 const nodeIds = ['a', 'b', 'c'] as const;
 type NodeName = (typeof nodeIds)[number];
@@ -49,7 +50,7 @@ export async function openCluster(
   }
 
   async function settled(): Promise<void> {
-    await eventually('all nodes have applied the same', async () => {
+    await until('all nodes have applied the same', async () => {
       const all = await Promise.all(running().map(positions));
       return new Set(all).size === 1;
     });
@@ -76,7 +77,7 @@ export async function openCluster(
         const key = `${prefix}-${at}`;
         const request = { method: 'PUT', body: `v ${key}` };
         // On a busy machine a leader may change meanwhile.
-        await eventually(`${key} is written`, async () => {
+        await until(`${key} is written`, async () => {
           const answer = await fetch(`${url(node)}/v1/kv/${key}`, request);
           const text = await answer.text();
           assert.ok(answer.ok || /"retryable":true/.test(text), text);
@@ -86,7 +87,7 @@ export async function openCluster(
       await settled();
     },
     async makeLeader(nodeId, partitionId) {
-      await eventually(`${nodeId} leads partition ${partitionId}`, async () => {
+      await until(`${nodeId} leads partition ${partitionId}`, async () => {
         const status = await statusOf(url(nodeId));
         const partition = status?.partitions.find((each) => each.partition === partitionId);
         if (partition?.leader === nodeId) return true;
@@ -112,6 +113,6 @@ export async function openCluster(
     },
   };
   await Promise.all(nodeIds.map((nodeId) => cluster.open(nodeId)));
-  for (const nodeId of nodeIds) await eventually('it is ready', () => isReady(url(nodeId)));
+  for (const nodeId of nodeIds) await until('it is ready', () => isReady(url(nodeId)));
   return cluster;
 }

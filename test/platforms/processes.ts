@@ -6,8 +6,8 @@ import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, mkdtempSync, openSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import process from 'node:process';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { endOf } from '../support/pages.ts';
+import { type Condition, until } from '../support/until.ts';
 import type { Platform } from './emulators.ts';
 
 /** For any one step. An emulated process is some twenty times slower. */
@@ -46,7 +46,7 @@ export function start(cwd: string, { words, env }: Platform, line: string): Star
 export async function run(cwd: string, platform: Platform, line: string): Promise<string> {
   const started = start(cwd, platform, line);
   try {
-    await waitUntil(`${line} ends`, () => hasEnded(started));
+    await untilStep(`${line} ends`, () => hasEnded(started));
   } finally {
     await started.kill();
   }
@@ -63,13 +63,7 @@ export function transcriptOf(started: Started): string {
   return `$ ${command}\n${started.printed('stdout')}${started.printed('stderr')}`;
 }
 
-export async function waitUntil(
-  what: string,
-  isSo: () => boolean | Promise<boolean>,
-): Promise<void> {
-  const endMs = performance.now() + stepMsMax;
-  while (!(await isSo())) {
-    assert.ok(performance.now() < endMs, `it did not happen: ${what}`);
-    await sleep(250);
-  }
+/** `until`, with the deadline of an emulator. */
+export function untilStep(what: string, isSo: Condition<boolean>): Promise<void> {
+  return until(what, isSo, 250, stepMsMax);
 }

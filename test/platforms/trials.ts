@@ -15,7 +15,7 @@ import {
   start,
   stepMsMax,
   transcriptOf,
-  waitUntil,
+  untilStep,
 } from './processes.ts';
 
 const kommander = '../../dist/server/main.js';
@@ -98,7 +98,7 @@ async function* threeNodes(stage: Stage, { first, others }: Platforms): AsyncGen
   await add(stage, a, 'before');
   const ofService = async () => (await statusOf(a.url))?.partitions.at(-1);
   await ask(stage, a, `transfer ${(await ofService())?.partition} a`);
-  await waitUntil('a leads', async () => (await ofService())?.role === 'leader');
+  await untilStep('a leads', async () => (await ofService())?.role === 'leader');
   await a.server?.kill();
   await add(stage, b, 'after');
   assert.deepEqual(await rowsOf(stage, c), [{ text: 'before' }, { text: 'after' }]);
@@ -106,7 +106,7 @@ async function* threeNodes(stage: Stage, { first, others }: Platforms): AsyncGen
 
   await freeze(stage, '2-size.sql');
   for (const seat of [a, b, c]) await restart(stage, seat);
-  await waitUntil('the switch', async () => (await rowsOf(stage, a)).some((row) => 'size' in row));
+  await untilStep('the switch', async () => (await rowsOf(stage, a)).some((row) => 'size' in row));
   for (const seat of [a, b, c]) assert.deepEqual(await rowsOf(stage, seat), migratedRows);
   const { outcome } = JSON.parse(await ask(stage, a, 'verify --output json')) as {
     outcome: string;
@@ -157,7 +157,7 @@ async function restart({ project, servers }: Stage, seat: Seat): Promise<void> {
   const server = start(project, seat.platform, line);
   seat.server = server;
   servers.push(server);
-  await waitUntil(`${seat.url} is ready`, () => {
+  await untilStep(`${seat.url} is ready`, () => {
     assert.ok(!hasEnded(server), `${seat.url} has ended`);
     // Wine may keep a connection of the killed process open, on which no answer comes.
     return Promise.race([isReady(seat.url), sleep(5_000, false, { ref: false })]);
@@ -170,7 +170,7 @@ async function restart({ project, servers }: Stage, seat: Seat): Promise<void> {
  */
 async function ask({ project }: Stage, { url }: Seat, command: string): Promise<string> {
   let answer = '';
-  await waitUntil(`${url} answers ${command}`, async () => {
+  await untilStep(`${url} answers ${command}`, async () => {
     try {
       answer = await run(project, native, `${kommander} ${command} --url ${url}`);
       return true;

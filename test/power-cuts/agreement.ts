@@ -2,7 +2,8 @@
 // state, and judged by what the writers know; and all nodes list the same keys with the same
 // indexes.
 
-import { eventually, statusOf } from '../server/support.ts';
+import { statusOf } from '../server/support.ts';
+import { until } from '../support/until.ts';
 import { type Found, judge, type KeyHistory, settle } from './history.ts';
 import { HttpConnection } from './http-connection.ts';
 import { read, requestMsMax } from './writers.ts';
@@ -21,7 +22,7 @@ export async function disagreements(
   histories: readonly KeyHistory[],
   isSettled: boolean,
 ): Promise<readonly string[]> {
-  await eventually('all nodes have applied the same', () => areLevel(urls));
+  await until('all nodes have applied the same', () => areLevel(urls));
   const seen = await Promise.all(urls.map((url) => readAll(url, histories)));
   const [first] = seen;
   const problems = new Set<string>();
@@ -88,7 +89,7 @@ async function readSoon(
   consistency: 'linearizable' | 'local',
 ): Promise<Found> {
   let found: Found | undefined;
-  await eventually(`${key} can be read (${consistency})`, async () => {
+  await until(`${key} can be read (${consistency})`, async () => {
     found = await read(connection, key, consistency);
     return found !== undefined;
   });

@@ -9,6 +9,7 @@ import { type Random, seededRandom } from '../../src/base/random.ts';
 import { allReady } from '../server/node-process.ts';
 import { statusOf } from '../server/support.ts';
 import { freePorts } from '../support/ports.ts';
+import { type Condition, until } from '../support/until.ts';
 import { disagreements } from './agreement.ts';
 import { Machine, type MachineOptions } from './machine.ts';
 import { PowerSwitch } from './volumes.ts';
@@ -175,7 +176,7 @@ async function cutAtMoment(cluster: Cluster, plan: Plan): Promise<number> {
   if (moment === 'checkpoint') {
     const before = new Set(cut.flatMap((machine) => machine.snapshots()));
     return await cutPower(cluster, cut, moment, async () => {
-      const isMet = await soon(() =>
+      const isMet = await meets(() =>
         hasSnapshot(cut, (name) => /-own\./.test(name) && !before.has(name)),
       );
       await pause(delayMs);
@@ -196,7 +197,7 @@ async function cutDuringStart(
 ): Promise<number> {
   for (const machine of cut) machine.start();
   return await cutPower(cluster, cut, 'start', async () => {
-    await soon(async () => {
+    await meets(async () => {
       await pause(10);
       return (await Promise.all(cut.map((machine) => machine.isUp()))).includes(true);
     });
@@ -212,7 +213,7 @@ async function cutWhileReceiving(cluster: Cluster, plan: Plan, delayMs: number):
   const known = (await statusOf(receiver.url))?.partitions ?? [];
   await receiver.kill();
   const others = cluster.machines.filter((machine) => machine !== receiver);
-  await soon(async () => {
+  await meets(async () => {
     await pause(100);
     const statuses = await Promise.all(others.map(({ url }) => statusOf(url)));
     return known.some(({ lastIndex }, at) =>
@@ -223,7 +224,7 @@ async function cutWhileReceiving(cluster: Cluster, plan: Plan, delayMs: number):
   return await cutPower(cluster, plan.cut, 'snapshot', async () => {
     const isReceiving = (): boolean =>
       hasSnapshot([receiver], (name) => /-c\w+\.draft$/.test(name));
-    await soon(isReceiving);
+    await meets(isReceiving);
     await pause(delayMs);
     return isReceiving();
   });
@@ -255,12 +256,9 @@ function hasSnapshot(machines: readonly Machine[], isMeant: (name: string) => bo
   return machines.some((machine) => machine.snapshots().some(isMeant));
 }
 
-/** Waits for a moment that may last milliseconds. @returns whether it came */
-async function soon(condition: () => boolean | Promise<boolean>): Promise<boolean> {
-  const endMs = performance.now() + momentMsMax;
-  while (!(await condition())) {
-    if (performance.now() > endMs) return false;
-    await pause(1);
-  }
-  return true;
+/** Waits for a moment that may last milliseconds, or never come. @returns whether it came */
+async function meets(isNow: Condition<boolean>): Promise<boolean> {
+  const missed = AbortSignal.timeout(momentMsMax);
+  await until(() => missed.aborted || isNow(), 1);
+  return !missed.aborted;
 }

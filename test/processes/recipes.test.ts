@@ -14,9 +14,9 @@ import {
   recipeMachine,
   type ScheduleRun,
 } from '../../src/recipes/index.ts';
-import { eventually } from '../server/support.ts';
 import { freePorts } from '../support/ports.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { until } from '../support/until.ts';
 
 test('the run and the jobs of a killed leader are repeated, and it loses its lock and its entry', async (t) => {
   const directory = temporaryDirectory(t);
@@ -48,19 +48,19 @@ test('the run and the jobs of a killed leader are repeated, and it loses its loc
   for (const recipes of [onB, onC])
     recipes.queue<number>('jobs').work((job) => jobs.push(job), { concurrency: 8, onError() {} });
 
-  await eventually('three due times have run', () => runs.length >= 3);
+  await until('three due times have run', () => runs.length >= 3);
   assert.deepEqual(
     runs.slice(0, 3).map(({ dueMs }) => dueMs - first.dueMs),
     [0, 1_000, 2_000],
   );
   assert.ok(runs[0] !== undefined && runs[0].attempt > 1 && runs[0].token > first.token);
   const isEmpty = async () => Object.values(await onB.queue('jobs').counts()).join() === '0,0,0,0';
-  await eventually('all jobs are done', isEmpty);
+  await until('all jobs are done', isEmpty);
   assert.deepEqual([jobs.length, new Set(jobs.map(({ value }) => value)).size], [100, 100]);
   assert.ok(jobs.filter(({ attempt }) => attempt > 1).length >= 10);
   assert.equal(holder?.nodeId, 'a');
   assert.ok((await onC.lock('door').run(({ token }) => token)) > holder.token);
   const services = onC.map('services');
-  await eventually('a has left', async () => (await services.get('a')) === undefined);
+  await until('a has left', async () => (await services.get('a')) === undefined);
   assert.equal(await services.get('b'), 'here');
 });

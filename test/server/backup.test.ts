@@ -15,8 +15,9 @@ import { openServer, type Server } from '../../src/server/serve/serve.ts';
 import { runCommand, startCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
 import { sized } from '../support/test-size.ts';
+import { until } from '../support/until.ts';
 import { type FakeService, fakeError, fakeService, openFakeApi } from './fake-node.ts';
-import { eventually, isReady, serveOptions } from './support.ts';
+import { isReady, serveOptions } from './support.ts';
 
 async function openFake(
   t: TestContext,
@@ -81,7 +82,7 @@ test('a client that goes away ends the backup, and one that is slow does not fil
   assert.equal(response.status, 200);
   // What the sockets take is bounded: the source comes to a stop.
   let before = -1;
-  await eventually('the source waits for the client', async () => {
+  await until('the source waits for the client', async () => {
     const isSame = before === pieces;
     before = pieces;
     await new Promise((resolve) => setTimeout(resolve, 200));
@@ -180,7 +181,7 @@ async function start(places: readonly Place[]): Promise<readonly Server[]> {
   });
   const servers = await Promise.all(opening);
   for (const server of servers) open.add(server);
-  for (const { url } of places) await eventually(`${url} is ready`, () => isReady(url));
+  for (const { url } of places) await until(`${url} is ready`, () => isReady(url));
   return servers;
 }
 
@@ -217,7 +218,7 @@ test('a cluster of three that is written to is copied; the copy becomes one of t
       acknowledged.set(key, body);
     }
   });
-  await eventually('many keys are written', () => acknowledged.size > sized(45, 300));
+  await until('many keys are written', () => acknowledged.size > sized(45, 300));
 
   const before = new Map(acknowledged);
   const directory = join(path, 'backup');
@@ -284,7 +285,7 @@ test('a node of the old cluster is refused by the restored one (slow)', async (t
   const options = serveOptions(nodeId, members, { http, wal: 'rocksdb', data, partitions: 3 });
   const opened = await openServer(options, ({ fields }) => told.push(fields.code));
   open.add(opened);
-  await eventually('the old node is told', () => told.includes('WRONG_CLUSTER'));
+  await until('the old node is told', () => told.includes('WRONG_CLUSTER'));
   assert.equal(await isReady(stranger.url), false);
 });
 

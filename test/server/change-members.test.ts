@@ -10,8 +10,9 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { entryFile, type Outcome, runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
+import { until } from '../support/until.ts';
 import { type ServerPlace, ServersInProcess } from './in-process.ts';
-import { eventually, isReady } from './support.ts';
+import { isReady } from './support.ts';
 
 /** What a command prints, without the spaces that align it. */
 function lines({ code, stdout, stderr }: Outcome): string[] {
@@ -30,7 +31,7 @@ test('the members of all partitions are changed and shown by commands (slow)', {
   const options = { members, partitions: '2', wal: 'memory', http: '127.0.0.1:0' };
   const places: ServerPlace[] = [];
   for (const nodeId of ['a', 'b', 'c']) places.push(await servers.open(nodeId, options));
-  for (const { url } of places) await eventually('it is ready', () => isReady(url));
+  for (const { url } of places) await until('it is ready', () => isReady(url));
   const on = (at: number) => (words: string) =>
     runCommand(['members', ...words.split(' '), '--http', places[at]?.url ?? '']);
   const [onA, onC] = [on(0), on(2)];
@@ -62,7 +63,7 @@ test('the members of all partitions are changed and shown by commands (slow)', {
     '0 | b learns | a | b',
     'done',
   ]);
-  await eventually('a shows it', async () => {
+  await until('a shows it', async () => {
     const { stdout } = await runCommand(['members', '--http', places[0]?.url ?? '']);
     return /^b .* 1-2 +0 +-$/m.test(stdout) && /^c .* 1-2 +- +-$/m.test(stdout);
   });

@@ -7,7 +7,8 @@ import type { ObservedEvent } from '../../src/ports/observer.ts';
 import type { ServeOptions } from '../../src/server/options/serve.ts';
 import { openServer, type Server } from '../../src/server/serve/serve.ts';
 import { freePorts } from '../support/ports.ts';
-import { eventually, isReady, serveOptions, statusOf } from './support.ts';
+import { until } from '../support/until.ts';
+import { isReady, serveOptions, statusOf } from './support.ts';
 
 const nodeIds = ['a', 'b', 'c'];
 
@@ -27,7 +28,7 @@ async function openCluster(t: TestContext, changes: Partial<ServeOptions> = {}):
   );
   t.after(() => Promise.all(servers.map((server) => server.close())));
   const urls = servers.map(({ http }) => `http://${http}`);
-  for (const url of urls) await eventually(`${url} is ready`, () => isReady(url));
+  for (const url of urls) await until(`${url} is ready`, () => isReady(url));
   return { servers, urls, events };
 }
 
@@ -53,7 +54,7 @@ test('what one node acknowledged, every node returns at once, and then locally t
     }
   }
   for (const url of cluster.urls) {
-    await eventually('every node has applied everything', async () => {
+    await until('every node has applied everything', async () => {
       const listed = await (await fetch(`${url}/v1/kv?prefix=k-`)).json();
       return (listed as { keys: unknown[] }).keys.length === 7;
     });
@@ -104,7 +105,7 @@ test('leadership moves where it is told to, and every node learns of it (slow)',
     assert.equal(response.status, 200, await response.clone().text());
     assert.deepEqual(await response.json(), { partition: 1, leader: to });
     for (const node of cluster.urls) {
-      await eventually(`${node} knows that ${to} leads`, async () => {
+      await until(`${node} knows that ${to} leads`, async () => {
         const seen = await statusOf(node);
         return seen?.partitions.find(({ partition }) => partition === 1)?.leader === to;
       });
@@ -140,7 +141,7 @@ test('a log that has grown beyond the bound gets a checkpoint, and nothing is lo
     const written = await put(`${urlAt(cluster, at)}/v1/kv/big-${at % 10}`, `${at} ${value}`);
     assert.equal(written.status, 200);
   }
-  await eventually('a checkpoint is made', () =>
+  await until('a checkpoint is made', () =>
     cluster.events.some(({ name }) => name === 'checkpoint-made'),
   );
   for (const url of cluster.urls) {

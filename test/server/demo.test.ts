@@ -16,8 +16,8 @@ import { loopbackMulticast } from '../../src/cli/demo/multicast-check.ts';
 import { jsonLines } from '../cli/support.ts';
 import { quickStart } from '../support/quick-start.ts';
 import { onlyInSoak, sized } from '../support/test-size.ts';
+import { until } from '../support/until.ts';
 import { expectWarnings } from '../support/warnings.ts';
-import { eventually } from './support.ts';
 
 const entryFile = fileURLToPath(new URL('../../src/server/main.ts', import.meta.url));
 const lyingFile = fileURLToPath(new URL('./demo-lying-server.ts', import.meta.url));
@@ -131,7 +131,7 @@ async function multicastFlags(t: TestContext): Promise<readonly string[]> {
 test('the secret of an endless demo changes while its nodes run; Ctrl-C ends it with its summary, and every process that it started', async (t) => {
   const rotation = ['--security', 'shared-secret', '--rotate-secret-every', '1'];
   const demo = startDemo(t, '--wal', 'memory', ...lightLoad, ...rotation);
-  await eventually('the old secret is gone', () => /no node accepts the old/.test(demo.stdout));
+  await until('the old secret is gone', () => /no node accepts the old/.test(demo.stdout));
   const steps =
     /every node accepts a new[\s\S]*every node signs with the new[\s\S]*no node accepts/;
   assert.match(demo.stdout, steps);
@@ -146,12 +146,12 @@ test('the secret of an endless demo changes while its nodes run; Ctrl-C ends it 
 
 test('a demo that is killed takes its processes along', async (t) => {
   const demo = startDemo(t, '--wal', 'memory', '--partitions', '1', ...lightLoad);
-  await eventually('the first figures are shown', () => /writes\/s/.test(demo.stdout));
+  await until('the first figures are shown', () => /writes\/s/.test(demo.stdout));
   const url = /curl -X PUT (\S+)\/v1/.exec(demo.stdout)?.[1] ?? '';
   assert.ok((await fetch(`${url}/healthz`)).ok);
   demo.child.kill('SIGKILL');
   await exitCode(demo);
-  await eventually('its nodes are gone', async () => {
+  await until('its nodes are gone', async () => {
     try {
       await fetch(`${url}/healthz`);
       return false;

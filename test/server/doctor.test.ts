@@ -21,9 +21,10 @@ import { testCertificates } from '../support/certificates.ts';
 import { runCommand } from '../support/command-line.ts';
 import { lacks } from '../support/needs.ts';
 import { freePorts } from '../support/ports.ts';
+import { until } from '../support/until.ts';
 import { expectWarnings } from '../support/warnings.ts';
 import { ServersInProcess } from './in-process.ts';
-import { eventually, isReady, serveOptions } from './support.ts';
+import { isReady, serveOptions } from './support.ts';
 
 type Flags = Readonly<Record<string, string | undefined>>;
 type Node = Record<'nodeId' | 'members' | 'listen' | 'http' | 'data', string>;
@@ -48,8 +49,7 @@ async function start(...nodes: Node[]): Promise<ServersInProcess> {
   return servers;
 }
 
-const ready = ({ http }: Node): Promise<void> =>
-  eventually('ready', () => isReady(`http://${http}`));
+const ready = ({ http }: Node): Promise<void> => until('ready', () => isReady(`http://${http}`));
 
 function wordsOf(flags: Flags): string[] {
   return [

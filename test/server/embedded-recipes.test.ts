@@ -9,8 +9,8 @@ import { openNode } from '../../src/index.ts';
 import { openRecipes, recipeMachine } from '../../src/recipes/index.ts';
 import { runCommand } from '../support/command-line.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { until } from '../support/until.ts';
 import { expectWarnings } from '../support/warnings.ts';
-import { eventually } from './support.ts';
 
 const tokens = {
   full: 'the-token-that-acts',
@@ -78,7 +78,7 @@ for (const worker of [false, true]) {
         .filter((cause) => /job|queue/.test(cause)),
       ['jobs-failed'],
     );
-    await eventually('the metrics have the queue', async () =>
+    await until('the metrics have the queue', async () =>
       /^kommander_queue_jobs\{.*machine="background",queue="shop\/mails",state="failed"\} 1$/m.test(
         await call('GET metrics', tokens.monitor),
       ),
@@ -96,7 +96,7 @@ test('a token for a prefix lists only that, and a read-only one sees counts but 
     () => Promise.reject(new Error('a secret cause')),
     { onError() {} },
   );
-  await eventually('it has failed', async () => (await failing.status())?.last !== undefined);
+  await until('it has failed', async () => (await failing.status())?.last !== undefined);
   await failing.stop();
   for (const list of ['listQueues', 'listLocks', 'listSchedules'] as const) {
     await assert.rejects(shop[list](), { code: 'PERMISSION_DENIED' });

@@ -33,9 +33,9 @@ import { runCommand } from '../support/command-line.ts';
 import { read, root } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { until } from '../support/until.ts';
 import { expectWarnings } from '../support/warnings.ts';
 import { singleServer } from './in-process.ts';
-import { eventually } from './support.ts';
 
 const dayMs = 86_400_000;
 const mib = 1_048_576;
@@ -73,7 +73,7 @@ async function opener(t: TestContext): Promise<Open> {
 /** Waits until each node names this cause on c first, and blames no other peer. */
 async function blamesC(nodes: readonly KommanderNode[], expected: Finding['cause']): Promise<void> {
   for (const node of nodes) {
-    await eventually(`${node.nodeId} finds ${expected}`, async () => {
+    await until(`${node.nodeId} finds ${expected}`, async () => {
       const [first, ...others] = (await node.explain()).findings;
       const isAlone = others.every(({ nodeId }) => nodeId === node.nodeId);
       return first?.cause === expected && first.nodeId === 'c' && isAlone;
@@ -89,7 +89,7 @@ test('a process that is gone, another secret and another cluster are told apart,
   });
   const a = await open('a', secret('x'));
   const c = await open('c', secret('y'));
-  await eventually('a is refused', () => a.report().findings[0]?.cause === 'wrong-secret');
+  await until('a is refused', () => a.report().findings[0]?.cause === 'wrong-secret');
   assert.equal(a.report().findings[0]?.nodeId, undefined, 'of two nodes, neither is blamed');
   await open('b', secret('x'));
   await blamesC([a, c], 'wrong-secret');
@@ -120,7 +120,7 @@ for (const [what, createProxy, cause, advice] of [
     const proxy = createProxy().listen(Number(endpoint?.split(':')[1]), '127.0.0.1');
     t.after(() => void proxy.close());
     for (const node of nodes)
-      await eventually(`${node.nodeId} finds ${cause}`, () =>
+      await until(`${node.nodeId} finds ${cause}`, () =>
         node
           .report()
           .findings.some(

@@ -5,7 +5,8 @@ import type { TestContext } from 'node:test';
 import { readServeOptions, type ServeOptions } from '../../src/server/options/serve.ts';
 import { openServer, type Server } from '../../src/server/serve/serve.ts';
 import { freePorts } from '../support/ports.ts';
-import { eventually, isReady, serveOptions } from './support.ts';
+import { until } from '../support/until.ts';
+import { isReady, serveOptions } from './support.ts';
 
 /** Where a server of a test is asked, wherever it runs. */
 export interface ServerPlace {
@@ -39,6 +40,6 @@ export async function singleServer(
   const server = await openServer(serveOptions('a', members, changes), () => {});
   t.after(() => server.close());
   const url = `http://${server.http}`;
-  await eventually('the server is ready', () => isReady(url));
+  await until('the server is ready', () => isReady(url));
   return url;
 }

@@ -8,10 +8,11 @@ import { type Outcome, runCommand } from '../support/command-line.ts';
 import { inDirectory } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
 import { onlyInSoak } from '../support/test-size.ts';
+import { until } from '../support/until.ts';
 import { expectWarnings } from '../support/warnings.ts';
 import { type ServerPlace, ServersInProcess } from './in-process.ts';
 import { allReady, assertKeys, NodeProcess, writeKeys } from './node-process.ts';
-import { eventually, isReady, statusOf } from './support.ts';
+import { isReady, statusOf } from './support.ts';
 
 const usual = { wal: 'memory', http: '127.0.0.1:0' };
 const founding = { bootstrapExpect: '1', partitions: '2' };
@@ -30,7 +31,7 @@ async function open(
 }
 
 async function ready(...places: readonly ServerPlace[]): Promise<void> {
-  for (const { nodeId, url } of places) await eventually(`${nodeId} is ready`, () => isReady(url));
+  for (const { nodeId, url } of places) await until(`${nodeId} is ready`, () => isReady(url));
 }
 
 function attempt({ url }: ServerPlace, words: string): Promise<Outcome> {
@@ -44,7 +45,7 @@ async function members(place: ServerPlace, words = ''): Promise<string> {
 }
 
 function shows(place: ServerPlace, pattern: RegExp): Promise<void> {
-  return eventually(`${pattern}`, async () => pattern.test(await members(place)));
+  return until(`${pattern}`, async () => pattern.test(await members(place)));
 }
 
 test('a server says why it waits, ends on SIGTERM, joins, exits when it is removed, and does not start again', async (t) => {
@@ -55,7 +56,7 @@ test('a server says why it waits, ends on SIGTERM, joins, exits when it is remov
     const flags = ['--join', join, '--listen', await freeEndpoint(), '--data', data];
     const d = new NodeProcess('d', await freeEndpoint(), [...flags, '--wal', 'segment']);
     try {
-      await eventually('it waits', () => d.stderr.includes('join-waits'));
+      await until('it waits', () => d.stderr.includes('join-waits'));
       assert.equal((await fetch(`${d.url}/healthz`)).status, 200);
       const unready = await fetch(`${d.url}/readyz`);
       assert.equal(unready.status, 503);
@@ -129,7 +130,7 @@ test('an interrupted replacement is taken back or continued, and roles that diff
   assert.match(await (await fetch(`${d.url}/readyz`)).text(), /has no replicas/);
   assert.match(await members(d), /^d .* reachable +- +- /m);
   await failing[Symbol.asyncDispose]();
-  await eventually('it runs out of time', async () =>
+  await until('it runs out of time', async () =>
     (await attempt(a, 'replace b x --timeout 1')).stderr.includes('x must catch up first'),
   );
   await shows(b, /^b .* leaving, in 3 of 3 partitions$/m);

@@ -10,9 +10,9 @@ import { test } from 'node:test';
 import { fieldsIn } from '../../src/client/protocol/answers.ts';
 import { createClient } from '../../src/client/with-recipes.ts';
 import { entryFile, runCommand } from '../support/command-line.ts';
+import { until } from '../support/until.ts';
 import { singleServer } from './in-process.ts';
 import { openProcesses } from './node-process.ts';
-import { eventually } from './support.ts';
 
 test('a registry keeps the live services through a killed leader, and drops the silent one', async (t) => {
   const nodes = await openProcesses(t);
@@ -40,7 +40,7 @@ test('a registry keeps the live services through a killed leader, and drops the 
     assert.ok(Date.now() >= silent.expiresAt);
     break;
   }
-  await eventually('the lease is renewed by another leader', async () => {
+  await until('the lease is renewed by another leader', async () => {
     return (await ask('GET', `/v1/leases/${lease.id}`)).expiresAt > killedMs + lease.ttlMs;
   });
   assert.equal(lease.signal.aborted, false);

@@ -10,9 +10,10 @@ import { must } from '../../src/base/assert.ts';
 import { multicastOf } from '../support/network-namespaces.ts';
 import { freePorts } from '../support/ports.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { until } from '../support/until.ts';
 import { type ServerPlace, ServersInProcess } from './in-process.ts';
 import { allReady, assertKeys, NodeProcess, writeKeys } from './node-process.ts';
-import { eventually, isReady, statusOf } from './support.ts';
+import { isReady, statusOf } from './support.ts';
 
 async function membersOf(node: ServerPlace): Promise<string> {
   const response = await fetch(`${node.url}/v1/members`);
@@ -38,7 +39,7 @@ test('servers form a cluster by multicast, survive one that comes back under ano
   const a = await servers.open('a', optionsOf('a', 'a,b,c', [0, 1]));
   const b = await servers.open('b', optionsOf('b', 'a,b,c', [2, 3]));
   const d = await servers.open('d', optionsOf('d', 'a,b,c,d', [4, 5]));
-  await eventually('a has found b', async () => {
+  await until('a has found b', async () => {
     const found = await membersOf(a).catch(() => '');
     return found === `a=127.0.0.1:${ports[0]} b=127.0.0.1:${ports[2]} c=null`;
   });
@@ -55,7 +56,7 @@ test('servers form a cluster by multicast, survive one that comes back under ano
     if (!c.hasEnded) await c.end('SIGKILL');
   });
   await allReady([c]);
-  for (const { url } of [a, b]) await eventually(`${url} is ready`, () => isReady(url));
+  for (const { url } of [a, b]) await until(`${url} is ready`, () => isReady(url));
   await writeKeys(a, 'first', 10);
   const everybody = `a=127.0.0.1:${ports[0]} b=127.0.0.1:${ports[2]} c=127.0.0.1:${ports[6]}`;
   for (const node of [a, b, c]) assert.equal(await membersOf(node), everybody);
@@ -63,8 +64,8 @@ test('servers form a cluster by multicast, survive one that comes back under ano
   await c.end('SIGKILL');
   await writeKeys(b, 'second', 10);
   const back = await servers.open('c', optionsOf('c', 'a,b,c', [8, 7]));
-  await eventually('c is back', () => isReady(back.url));
-  await eventually('all know where c is now', async () => {
+  await until('c is back', () => isReady(back.url));
+  await until('all know where c is now', async () => {
     const known = await Promise.all([a, b, back].map(membersOf));
     return known.every((list) => list === everybody.replace(/c=.*/, `c=127.0.0.1:${ports[8]}`));
   });

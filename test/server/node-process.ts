@@ -16,8 +16,9 @@ import type { TestContext } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { freePorts } from '../support/ports.ts';
 import { quickStart } from '../support/quick-start.ts';
+import { until } from '../support/until.ts';
 import type { ServerPlace } from './in-process.ts';
-import { eventually, isReady } from './support.ts';
+import { isReady } from './support.ts';
 
 export const entryFile: string = fileURLToPath(
   new URL('../../src/server/main.ts', import.meta.url),
@@ -159,7 +160,7 @@ export async function openProcesses(
 
 export async function allReady(nodes: readonly NodeProcess[]): Promise<void> {
   for (const node of nodes) {
-    await eventually(`${node.nodeId} is ready\n${node.stderr}`, async () => {
+    await until(`${node.nodeId} is ready\n${node.stderr}`, async () => {
       assert.equal(node.child.exitCode, null, `${node.nodeId} ended:\n${node.stderr}`);
       return await isReady(node.url);
     });

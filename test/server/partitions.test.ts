@@ -6,9 +6,10 @@ import { type TestContext, test } from 'node:test';
 import { pagePartitions } from '../../src/http/limits.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
+import { until } from '../support/until.ts';
 import { type FakeService, fakeError, fakeService, openFakeApi } from './fake-node.ts';
 import { ServersInProcess } from './in-process.ts';
-import { eventually, isReady } from './support.ts';
+import { isReady } from './support.ts';
 
 /** What a command prints, which must end with this exit code. */
 async function printed(url: string, line: string, exitCode = 0): Promise<string> {
@@ -37,7 +38,7 @@ test('a node without a replica of a partition (slow)', async (t) => {
   const run = (line: string, exitCode = 0): Promise<string> => printed(url, line, exitCode);
   const versionAfter = async (line: string): Promise<number> =>
     (JSON.parse(await run(line)) as { index: number }).index;
-  await eventually('b is ready', () => isReady(url));
+  await until('b is ready', () => isReady(url));
   await run('members remove b --partitions 1');
 
   await t.test('splits it, and serves and shows all keys and partitions', async () => {
@@ -73,9 +74,7 @@ test('a node without a replica of a partition (slow)', async (t) => {
 
   await t.test('gets it by its label, once the balancer runs', async () => {
     const place = 'partitions place 1 --labels ssd --replication-factor 1';
-    await eventually('its labels are known', async () =>
-      /^b .* eu-2 .*ssd/m.test(await run('balance')),
-    );
+    await until('its labels are known', async () => /^b .* eu-2 .*ssd/m.test(await run('balance')));
     assert.match(await run(`${place} --plan`), /on 1 of the nodes b\nthe balancer is off/);
     assert.doesNotMatch(await run('partitions'), /ssd/);
     assert.match(await run('partitions place 1 --labels tape --plan', 1), /too few .* tape/);
@@ -84,7 +83,7 @@ test('a node without a replica of a partition (slow)', async (t) => {
     assert.match(await run('balance set --replication-factor 2'), /paused; .* factor: 2/);
     assert.match(await run('balance --explain'), /^1 +replica +a +b +\w/m);
     await run('balance resume');
-    await eventually('it has moved', async () => / b +b +- +1 +ssd/.test(await run('partitions')));
+    await until('it has moved', async () => / b +b +- +1 +ssd/.test(await run('partitions')));
     assert.equal(await run('get c'), 'z');
   });
 });

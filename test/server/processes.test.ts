@@ -7,8 +7,9 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createClient } from '../../src/client/with-recipes.ts';
 import { freePorts } from '../support/ports.ts';
+import { until } from '../support/until.ts';
 import { allReady, assertKeys, NodeProcess, openProcesses, writeKeys } from './node-process.ts';
-import { eventually, statusOf } from './support.ts';
+import { statusOf } from './support.ts';
 
 test('a cluster of processes', async (t) => {
   const nodes = await openProcesses(t);
@@ -78,12 +79,12 @@ test('a cluster of processes', async (t) => {
       .work(({ value }) => worked.push(value), { concurrency: 4 });
     const push = (value: number): Promise<number> => one.queue('q').push(value);
     await push(0);
-    await eventually('the worker works', () => worked.length === 1);
+    await until('the worker works', () => worked.length === 1);
     const dueTimes: number[] = [];
     const schedules = [one, other].map((client) =>
       client.schedule('s', '* * * * * *', ({ dueMs }) => dueTimes.push(dueMs), { leaseMs }),
     );
-    await eventually('the schedule runs', () => dueTimes.length > 0);
+    await until('the schedule runs', () => dueTimes.length > 0);
 
     const status = await statusOf(urls[0] ?? '');
     const leader = nodes.find(({ nodeId }) => nodeId === status?.partitions.at(-1)?.leader);
@@ -93,7 +94,7 @@ test('a cluster of processes', async (t) => {
     assert.equal(await leader?.end('SIGKILL'), 'SIGKILL');
     const killedMs = Date.now();
     await pushing;
-    await eventually('the schedule goes on', () => dueTimes.some((ms) => ms > killedMs));
+    await until('the schedule goes on', () => dueTimes.some((ms) => ms > killedMs));
     await Promise.all(schedules.map((schedule) => schedule.stop()));
     assert.deepEqual(
       dueTimes,
@@ -108,7 +109,7 @@ test('a cluster of processes', async (t) => {
     assert.deepEqual(await next, [true, true]);
     const { token } = await elected;
     assert.deepEqual(await one.election('e').leader(), { value: 'other', token });
-    await eventually('all jobs are done', () => worked.length > values.length);
+    await until('all jobs are done', () => worked.length > values.length);
     await other.close();
     assert.deepEqual(await one.queue('q').size(), { ready: 0, taken: 0 });
     assert.deepEqual(
@@ -136,8 +137,8 @@ test('a single process', async (t) => {
     async () => {
       for (const signal of ['SIGHUP', 'SIGUSR1', 'SIGUSR2', 'SIGPIPE'] as const)
         node.child.kill(signal);
-      await eventually('it says so', () => /"signal":"SIGUSR2"/.test(node.stderr));
-      await eventually('it reloads', () => /settings-reloaded/.test(node.stderr));
+      await until('it says so', () => /"signal":"SIGUSR2"/.test(node.stderr));
+      await until('it reloads', () => /settings-reloaded/.test(node.stderr));
       assert.equal((await fetch(`${node.url}/readyz`)).status, 200);
       assert.doesNotMatch(node.stderr, /Debugger/);
       const ended = node.end('SIGQUIT');
@@ -171,7 +172,7 @@ test('a server without the other first members says whom the cluster waits for',
   const flags = ['--members', members, '--wal', 'memory', '--tick-ms', '5'];
   const node = new NodeProcess('a', `127.0.0.1:${http}`, flags);
   t.after(() => node.end('SIGKILL'));
-  await eventually('it says so', () =>
+  await until('it says so', () =>
     /"missing":\["b"\],"msg":"cluster-waits-for-first-members"/.test(node.stderr),
   );
 });

@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
 import { runCommand } from '../support/command-line.ts';
 import { sized } from '../support/test-size.ts';
+import { until } from '../support/until.ts';
 import { expectWarnings } from '../support/warnings.ts';
 import {
   allReady,
@@ -14,7 +15,7 @@ import {
   openProcesses,
   writeKeys,
 } from './node-process.ts';
-import { eventually, statusOf } from './support.ts';
+import { statusOf } from './support.ts';
 
 test('a node whose disk was emptied is readmitted under load, and nothing that was acknowledged is lost', async (t) => {
   expectWarnings(t, 'peer-wiped', 'node-refused');
@@ -28,15 +29,15 @@ test('a node whose disk was emptied is readmitted under load, and nothing that w
   b.restart();
   const stateOf = async (node: NodeProcess): Promise<string | undefined> =>
     (await statusOf(node.url))?.state;
-  await eventually('b is refused', async () => (await stateOf(b)) === 'refused');
-  await eventually('b says what to do', () => /kommander members readmit b/.test(b.stderr));
+  await until('b is refused', async () => (await stateOf(b)) === 'refused');
+  await until('b says what to do', () => /kommander members readmit b/.test(b.stderr));
   const early = await fetch(`${b.url}/v1/kv/early`, { method: 'PUT', body: 'x' });
   assert.equal(((await early.json()) as { code: string }).code, 'NODE_WIPED');
 
   const { stdout } = await runCommand(['members', 'readmit', 'b', '--http', c.url]);
   assert.deepEqual(JSON.parse(stdout), { node: 'b', replica: 1_026 });
   for (const node of nodes) {
-    await eventually(`${node.nodeId} sees b vote everywhere`, async () => {
+    await until(`${node.nodeId} sees b vote everywhere`, async () => {
       const response = await fetch(`${node.url}/v1/members`);
       const { members } = (await response.json()) as { members: readonly MemberJson[] };
       const member = members.find((each) => each.node === 'b');

@@ -14,7 +14,8 @@ import { openServer, type Server } from '../../src/server/serve/serve.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
-import { eventually, isReady, serveOptions } from './support.ts';
+import { until } from '../support/until.ts';
+import { isReady, serveOptions } from './support.ts';
 
 type Json = Readonly<Record<string, unknown>> & { readonly token: number; readonly id?: number };
 
@@ -26,7 +27,7 @@ async function open(changes = {}): Promise<Server> {
   const members = { a: `127.0.0.1:${(await freePorts(1))[0]}` };
   const options = serveOptions('a', members, { partitions: 2, ...changes });
   const opened = await openServer(options, () => {});
-  await eventually('the server is ready', () => isReady(`http://${opened.http}`));
+  await until('the server is ready', () => isReady(`http://${opened.http}`));
   return opened;
 }
 
@@ -153,10 +154,10 @@ test('a caller that hangs up leaves the line', async () => {
   const { signal } = caller;
   const waiting = call('POST locks/line/acquire?wait-ms=300000&lease-ms=600000', { signal });
   const hasPlace = async () => !(await call(`POST locks/line/renew?token=${token + 1}`)).status;
-  await eventually('it waits', hasPlace);
+  await until('it waits', hasPlace);
   caller.abort();
   await assert.rejects(waiting, { name: 'AbortError' });
-  await eventually('it has left', async () => !(await hasPlace()));
+  await until('it has left', async () => !(await hasPlace()));
   await call(`POST locks/line/release?token=${token}`);
   assert.ok((await call('POST locks/line/acquire')).token > token);
 });
@@ -165,7 +166,7 @@ test('a repetition that no longer waits does not take its place in the line for 
   const { token } = await call('POST locks/place/acquire');
   const waiting = call('POST locks/place/acquire?wait-ms=60000', keyed('place'));
   const renewal = `POST locks/place/renew?token=${token + 1}`;
-  await eventually('it waits', async () => !(await call(renewal)).status);
+  await until('it waits', async () => !(await call(renewal)).status);
   assert.equal((await call('POST locks/place/acquire', keyed('place'))).token, undefined);
   await call(`POST locks/place/release?token=${token}`);
   assert.equal((await waiting).token, token + 1);
@@ -286,7 +287,7 @@ test('workers and schedules run in a client, also with large jobs, and end when 
   await queue.push('job', { delayMs: 20, uniqueId: 'u' });
   const runs: unknown[] = [];
   client.schedule('tick', '* * * * * *', (run) => runs.push(run));
-  await eventually('both have run', () => attempts.length === 3 && runs.length > 0);
+  await until('both have run', () => attempts.length === 3 && runs.length > 0);
   const waiting = assert.rejects(client.queue('none').take(), { code: 'NODE_CLOSED' });
   await client.close();
   await waiting;
@@ -303,7 +304,7 @@ test('operators list, show and remove schedules, by command and by HTTP (slow)',
   const odd = client.schedule('odd', '* * * * * *', () => assert.fail('no\u001bluck'), {
     onError() {},
   });
-  await eventually('it has run', async () => (await odd.status())?.last !== undefined);
+  await until('it has run', async () => (await odd.status())?.last !== undefined);
   await odd.stop();
   const listed = await client.listSchedules({ prefix: 'many/' });
   assert.deepEqual(
@@ -371,7 +372,7 @@ test('a token function that throws costs a client its lease, and not its process
   const token = (): string => (isBroken ? assert.fail('the vault is down') : 'unused');
   const lease = await newClient({ token }).lock('vault', { leaseMs: 600 }).acquire();
   isBroken = true;
-  await eventually('the lease is lost', () => lease.signal.aborted);
+  await until('the lease is lost', () => lease.signal.aborted);
 });
 
 test('only so many requests wait, however many waits each has', async () => {

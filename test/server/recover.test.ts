@@ -19,8 +19,9 @@ import {
   fingerprint,
 } from '../support/stored-directory.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { until } from '../support/until.ts';
 import { expectWarnings } from '../support/warnings.ts';
-import { eventually, isReady, serveOptions } from './support.ts';
+import { isReady, serveOptions } from './support.ts';
 
 async function recover(
   parameters: readonly string[],
@@ -53,7 +54,7 @@ test('a cluster is planned, confirmed, built and verified, and nothing is overwr
   const urlOf = (server: Server): string => `http://${server.http}`;
   const old = await Promise.all([startOld('a'), startOld('b'), startOld('c')]);
   const put = (key: string): Promise<void> =>
-    eventually(
+    until(
       'the key is written',
       async () =>
         (await fetch(`${urlOf(old[0])}/v1/kv/${key}`, { method: 'PUT', body: `value of ${key}` }))
@@ -62,7 +63,7 @@ test('a cluster is planned, confirmed, built and verified, and nothing is overwr
   await put('early');
   await old[0].node.checkpoint(1);
   for (const id of 'abc')
-    await eventually(`${id} has its snapshot`, async () =>
+    await until(`${id} has its snapshot`, async () =>
       (await readdir(at(`${id}/snapshots`)).catch(() => [])).some((name) =>
         name.endsWith(finishedSuffix),
       ),
@@ -125,7 +126,7 @@ test('a cluster is planned, confirmed, built and verified, and nothing is overwr
     /"isVerified":false.*start all new members/,
   );
   const y = await startNew('y');
-  await eventually(
+  await until(
     'x is verified',
     async () =>
       (await isReady(x)) &&
@@ -136,7 +137,7 @@ test('a cluster is planned, confirmed, built and verified, and nothing is overwr
     assert.equal(await (await fetch(`${x}/v1/kv/${key}`)).text(), `value of ${key}`);
 
   const { node } = await startOld('c');
-  await eventually('the old node stops', async () => node.status().state === 'failed');
+  await until('the old node stops', async () => node.status().state === 'failed');
   await stop();
   await recover(apply.with(3, at('again')), 1, /a survivor has run/);
   await recover(apply, 2, /is not empty/);

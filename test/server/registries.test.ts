@@ -13,10 +13,11 @@ import {
   startServer,
 } from '../support/registry-servers.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { until } from '../support/until.ts';
 import { expectWarnings } from '../support/warnings.ts';
 import { ServersInProcess } from './in-process.ts';
 import { allReady, assertKeys, NodeProcess, writeKeys } from './node-process.ts';
-import { eventually, isReady } from './support.ts';
+import { isReady } from './support.ts';
 
 for (const [command, discoveryAt] of [
   [
@@ -52,7 +53,7 @@ for (const [command, discoveryAt] of [
       const a = await servers.open('a', optionsOf('a', [0, 1]));
       const b = await servers.open('b', optionsOf('b', [2, 3]));
       await allReady([c]);
-      for (const { url } of [a, b]) await eventually(`${url} is ready`, () => isReady(url));
+      for (const { url } of [a, b]) await until(`${url} is ready`, () => isReady(url));
       await writeKeys(a, 'first', 10);
 
       await registry.stop();
@@ -62,7 +63,7 @@ for (const [command, discoveryAt] of [
 
       await registry.start();
       const back = await servers.open('c', optionsOf('c', [6, 7]));
-      await eventually('c is back', () => isReady(back.url));
+      await until('c is back', () => isReady(back.url));
       await writeKeys(back, 'three', 10);
       for (const prefix of ['first', 'without', 'two', 'three']) await assertKeys(back, prefix, 10);
     },

@@ -19,8 +19,9 @@ import { newStart, openServer } from '../../src/server/serve/serve.ts';
 import { testCertificates } from '../support/certificates.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
+import { until } from '../support/until.ts';
 import { expectWarnings } from '../support/warnings.ts';
-import { eventually, isReady } from './support.ts';
+import { isReady } from './support.ts';
 
 const [one, two] = ['1'.repeat(32), '2'.repeat(32)];
 
@@ -141,7 +142,7 @@ test('a node with the wrong secret and pins finds its cluster after a reload (sl
   await open('a', { ...tls('a'), ...shared, ...right });
   const b = await open('b', { ...tls('b'), ...shared, ...wrong });
   await b.reload(right);
-  await eventually('the cluster is formed', () => isReady(b.url));
+  await until('the cluster is formed', () => isReady(b.url));
 });
 
 test("a reload reaches the transport in the node's thread (slow)", async (t) => {
@@ -155,7 +156,7 @@ test("a reload reaches the transport in the node's thread (slow)", async (t) => 
     changed: ['secretFile'],
     needsRestart: [],
   });
-  await eventually('the cluster is formed', () => isReady(b.url));
+  await until('the cluster is formed', () => isReady(b.url));
   const client = createClient({ urls: [b.url] });
   await client.put('greeting', 'hello');
   assert.equal((await client.get('greeting'))?.text(), 'hello');

@@ -18,8 +18,9 @@ import { entryFile, runCommand, startCommand } from '../support/command-line.ts'
 import { evidenceSample } from '../support/evidence-sample.ts';
 import { freePorts } from '../support/ports.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { until } from '../support/until.ts';
 import { expectWarnings } from '../support/warnings.ts';
-import { eventually, serveOptions } from './support.ts';
+import { serveOptions } from './support.ts';
 
 const sampleFile = fileURLToPath(new URL('../fixtures/evidence.ndjson', import.meta.url));
 
@@ -146,7 +147,7 @@ test('a server whose replica stops leaves evidence in its data directory, which 
   const members = { a: `127.0.0.1:${port}` };
   const options = serveOptions('a', members, { data, wal: 'rocksdb', partitions: 1 });
   const server = await openServer(options, () => {});
-  await eventually('the partition has a leader', () => server.node.isLeader(1));
+  await until('the partition has a leader', () => server.node.isLeader(1));
   await server.close();
   await appendUnknownEntry(data);
 

@@ -1,7 +1,7 @@
-// What the tests of real servers share: options, waiting for a condition with a deadline that
-// fails.
+// What the tests of real servers share: their options, and questions to their ports.
 
 import type { ServeOptions } from '../../src/server/options/serve.ts';
+import { until } from '../support/until.ts';
 
 export function serveOptions(
   nodeId: string,
@@ -36,17 +36,7 @@ export function serveOptions(
   };
 }
 
-/** Waits until `condition` holds; throws with `what` after a minute, which no healthy run needs. */
-export async function eventually(
-  what: string,
-  condition: () => boolean | Promise<boolean>,
-): Promise<void> {
-  const endMs = performance.now() + 60_000;
-  while (!(await condition())) {
-    if (performance.now() > endMs) throw new Error(`it did not happen: ${what}`);
-    await new Promise((resolve) => setTimeout(resolve, 25));
-  }
-}
+export const eventually: typeof until = until;
 
 /** The JSON of a node's status, or undefined while it does not answer. */
 export async function statusOf(url: string): Promise<StatusJson | undefined> {

@@ -8,8 +8,8 @@ import { test } from 'node:test';
 import { createClient } from '../../src/client/with-recipes.ts';
 import { runCommand } from '../support/command-line.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { until } from '../support/until.ts';
 import { openProcesses } from './node-process.ts';
-import { eventually } from './support.ts';
 
 test('transfers take effect once through a killed leader, and the command line works without it', async (t) => {
   const nodes = await openProcesses(t, undefined, { flags: ['--key-routing', 'prefix'] });
@@ -38,7 +38,7 @@ test('transfers take effect once through a killed leader, and the command line w
       results = done.results.slice(-2);
     }
   });
-  await eventually('transfers are under way', async () => count >= 5);
+  await until('transfers are under way', async () => count >= 5);
   const { leader } =
     (await client.status()).partitions.find((each) => each.partition === partition) ?? {};
   assert.equal(await nodes.find(({ nodeId }) => nodeId === leader)?.end('SIGKILL'), 'SIGKILL');

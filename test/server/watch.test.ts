@@ -6,10 +6,11 @@ import type { ServeOptions } from '../../src/server/options/serve.ts';
 import { openServer } from '../../src/server/serve/serve.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
+import { until } from '../support/until.ts';
 import { expectWarnings } from '../support/warnings.ts';
 import { eventsIn, type SeenEvent } from '../support/watch-cluster.ts';
 import { assertError } from './http/support.ts';
-import { eventually, serveOptions } from './support.ts';
+import { serveOptions } from './support.ts';
 
 async function open(t: TestContext, changes: Partial<ServeOptions> = {}) {
   const members = { a: `127.0.0.1:${(await freePorts(1))[0]}` };
@@ -99,7 +100,7 @@ test('a reader that hangs up makes room for another', async (t) => {
   const first = await watch();
   await assertError(await watch(), 429, 'QUEUE_FULL');
   await take(first, 1);
-  await eventually('there is room', async () => (await watch()).ok);
+  await until('there is room', async () => (await watch()).ok);
 });
 
 test('the command prints lines of JSON and continues from a revision; a watch needs the token (slow)', async (t) => {

@@ -9,8 +9,8 @@ import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { TestContext } from 'node:test';
 import { must } from '../../src/base/assert.ts';
-import { eventually } from '../server/support.ts';
 import type { Namespace } from './network-namespaces.ts';
+import { until } from './until.ts';
 
 export interface NameServer {
   /**
@@ -58,7 +58,7 @@ export function startNameServer(t: TestContext, machines: readonly Namespace[]):
       });
       const wanted = [...addresses].sort().join();
       let found: readonly string[] = [];
-      await eventually(`${host} has the addresses ${wanted}`, () => {
+      await until(`${host} has the addresses ${wanted}`, () => {
         assert.equal(server?.exitCode, null, 'dnsmasq runs');
         found = machine
           .run(`node -e ${lookupScript(host)}`)

@@ -15,7 +15,7 @@ import type { Endpoint, NodeId } from '../../src/ports/transport.ts';
 import { discoveryContract } from '../../src/testing/contracts/discovery.ts';
 import { virtualClock } from '../../src/testing/virtual-clock.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
-import { until } from './registry-servers.ts';
+import { until } from './until.ts';
 
 /** A running server, and what others may do to it. */
 export interface RegistryBackend extends AsyncDisposable {

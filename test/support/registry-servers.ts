@@ -9,7 +9,7 @@ import { tmpdir } from 'node:os';
 import path from 'node:path';
 import process from 'node:process';
 import { freePorts } from './ports.ts';
-import { until as poll } from './until.ts';
+import { until } from './until.ts';
 
 /** Where Debian puts them; a user's PATH often lacks the last one. */
 const searchPath = `${process.env.PATH ?? ''}:/usr/bin:/usr/sbin`;
@@ -147,7 +147,7 @@ export async function startServer(server: ServerCommand): Promise<RegistryServer
       });
     }
     try {
-      await until(() => {
+      await until(`${server.command} is up`, () => {
         if (started.exitCode !== null) throw new Error(`${server.command} ended: ${said}`);
         return server.isUp?.(port) ?? accepts(port);
       });
@@ -176,11 +176,4 @@ function accepts(port: number): Promise<boolean> {
   socket.on('connect', () => resolve(true));
   socket.on('error', () => resolve(false));
   return promise.finally(() => socket.destroy());
-}
-
-/**
- * Waits until `isSo`, with pauses that suit questions to a server; rejects if that takes too long.
- */
-export async function until(isSo: () => boolean | Promise<boolean>): Promise<void> {
-  await poll(isSo, 20);
 }

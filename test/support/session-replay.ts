@@ -40,6 +40,7 @@ import {
   type RecordedStep,
   shownItems,
 } from './session-record.ts';
+import { until } from './until.ts';
 
 /** What the present build did with the session. */
 export interface ReplayedSession {
@@ -201,8 +202,9 @@ class Replay {
     else if ('call' in step) this.#calls.push(callMember(node, step.call));
     else if ('end' in step)
       await until(
-        () => isDeepStrictEqual(endOf(node, this.#machine), step.end),
-        () => ({ expected: step.end, actual: endOf(node, this.#machine) }),
+        () =>
+          isDeepStrictEqual(endOf(node, this.#machine), step.end) ||
+          unlike({ expected: step.end, actual: endOf(node, this.#machine) }),
       );
   }
 
@@ -237,8 +239,9 @@ class Replay {
       const saidNow = (): FrameItem[] =>
         frames.flatMap((each) => new FrameDecoder().decode(each).frame.items);
       await until(
-        () => items.every((item) => saidNow().some((said) => covers(said, item))),
-        () => shownItems(saidNow()),
+        () =>
+          items.every((item) => saidNow().some((said) => covers(said, item))) ||
+          unlike(shownItems(saidNow())),
       );
       return;
     }
@@ -398,12 +401,6 @@ function standingClock(wallMs: number): Clock & { kill(): void } {
   };
 }
 
-/** Turns of the event loop after which a step is taken for one that never comes. */
-const turnsMax = 200_000;
-
-async function until(isDone: () => boolean, found: () => unknown = () => ''): Promise<void> {
-  for (let turns = 0; !isDone(); turns++) {
-    if (turns > turnsMax) throw new Error(`it never comes; there is ${JSON.stringify(found())}`);
-    await new Promise<void>((resolve) => systemClock.defer(resolve));
-  }
+function unlike(found: unknown): Error {
+  return new Error(`there is ${JSON.stringify(found)}`);
 }

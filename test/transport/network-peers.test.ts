@@ -13,10 +13,10 @@ import type {
   TransportNodeOrder,
   TransportNodeReport,
 } from '../fixtures/transport-node.ts';
-import { eventually } from '../server/support.ts';
 import { testCertificates } from '../support/certificates.ts';
 import { startNameServer } from '../support/name-server.ts';
 import { type Namespace, networkNamespaces } from '../support/network-namespaces.ts';
+import { until } from '../support/until.ts';
 
 const fixture = fileURLToPath(new URL('../fixtures/transport-node.ts', import.meta.url));
 
@@ -55,7 +55,7 @@ async function startTransport(
     await exited;
   };
   t.after(kill);
-  await eventually(`${options.nodeId} listens`, () => {
+  await until(`${options.nodeId} listens`, () => {
     assert.equal(child.exitCode, null, `${options.nodeId} ended`);
     return of('open').length === 1;
   });
@@ -69,7 +69,7 @@ async function startTransport(
     async turns() {
       const before = of('turns').length;
       child.send({ kind: 'count' } satisfies TransportNodeOrder);
-      await eventually('it counts', () => of('turns').length > before);
+      await until('it counts', () => of('turns').length > before);
       return must(of('turns').at(-1), 'it counted').turns;
     },
     kill,
@@ -77,7 +77,7 @@ async function startTransport(
 }
 
 async function untilReachable(node: RunningTransport, isReachable: boolean): Promise<void> {
-  await eventually(
+  await until(
     `b is ${isReachable ? 'reached' : 'lost'}`,
     () => node.reachable.at(-1)?.isReachable === isReachable,
   );

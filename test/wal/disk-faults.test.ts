@@ -32,11 +32,12 @@ import {
   openProcesses,
   writeKeys,
 } from '../server/node-process.ts';
-import { eventually, isReady, type StatusJson, statusOf } from '../server/support.ts';
+import { isReady, type StatusJson, statusOf } from '../server/support.ts';
 import { exhaustQuota, smallDisk, traceSyncs } from '../support/disk-faults.ts';
 import { freePorts } from '../support/ports.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { onlyInSoak } from '../support/test-size.ts';
+import { until } from '../support/until.ts';
 
 interface Engine {
   readonly wal: string;
@@ -91,7 +92,7 @@ async function status(node: ServerPlace): Promise<StatusJson> {
 
 async function leaderOf(nodes: readonly ServerPlace[], partition: number): Promise<ServerPlace> {
   let leader: ServerPlace | undefined;
-  await eventually(`partition ${partition} has a leader`, async () => {
+  await until(`partition ${partition} has a leader`, async () => {
     for (const node of nodes) {
       const replica = (await statusOf(node.url))?.partitions.find(
         (each) => each.partition === partition,
@@ -107,7 +108,7 @@ async function leaderOf(nodes: readonly ServerPlace[], partition: number): Promi
 async function lead(node: ServerPlace, nodes: readonly ServerPlace[]): Promise<void> {
   const { partitions } = await status(node);
   for (const { partition } of partitions) {
-    await eventually(`${node.nodeId} leads ${partition}`, async () => {
+    await until(`${node.nodeId} leads ${partition}`, async () => {
       if ((await leaderOf(nodes, partition)) === node) return true;
       const body = JSON.stringify({ to: node.nodeId });
       await fetch(`${node.url}/v1/partitions/${partition}/transfer`, { method: 'POST', body });
@@ -118,7 +119,7 @@ async function lead(node: ServerPlace, nodes: readonly ServerPlace[]): Promise<v
 
 /** Writes until it succeeds: leadership may just be moving. */
 async function writeSoon(node: ServerPlace, key: string): Promise<void> {
-  await eventually(`${key} is written through ${node.nodeId}`, async () => {
+  await until(`${key} is written through ${node.nodeId}`, async () => {
     const response = await fetch(`${node.url}/v1/kv/${key}`, { method: 'PUT', body: key });
     await response.text();
     return response.ok;
@@ -131,7 +132,7 @@ async function ledBy(node: ServerPlace): Promise<number> {
 }
 
 async function allApplied(nodes: readonly NodeProcess[]): Promise<void> {
-  await eventually('all have applied the same', async () => {
+  await until('all have applied the same', async () => {
     const positions = await Promise.all(
       nodes.map(async (node) =>
         (await status(node)).partitions.map(({ lastApplied }) => lastApplied),
@@ -247,7 +248,7 @@ for (const { wal, reserveMebibytes } of engines) {
       disk.fill(fullBytes);
       // The write that finds out waits for room within its time, and is written when there is some.
       const first = fetch(`${node.url}/v1/kv/first`, { method: 'PUT', body: 'first' });
-      await eventually('the server knows that its disk is full', async () => {
+      await until('the server knows that its disk is full', async () => {
         return (await status(node)).diskFull;
       });
       for (let i = 0; i < 10; i++) {
@@ -306,18 +307,18 @@ for (const { wal, reserveMebibytes } of engines) {
         }),
       );
       const [a, b] = nodes as unknown as readonly [ServerPlace, ServerPlace];
-      for (const { url } of nodes) await eventually(`${url} is ready`, () => isReady(url));
+      for (const { url } of nodes) await until(`${url} is ready`, () => isReady(url));
       await writeKeys(a, 'before', 20);
       await lead(a, nodes);
       disk.fill(fullBytes);
       await writeSoon(b, 'first');
-      await eventually('a leads nothing', async () => (await ledBy(a)) === 0);
+      await until('a leads nothing', async () => (await ledBy(a)) === 0);
       await writeKeys(b, 'during', 50);
       await assertKeys(b, 'before', 20);
       assert.equal((await status(a)).diskFull, true);
       assert.equal((await status(a)).state, 'running');
       disk.makeRoom();
-      await eventually('a has caught up', async () => {
+      await until('a has caught up', async () => {
         const [own, other] = [await status(a), await status(b)];
         return own.partitions.every(
           (each, i) => each.lastApplied === other.partitions[i]?.lastApplied,
@@ -336,7 +337,7 @@ test('sqlite: a quota that is used up is a full disk, not a failed one', async (
   const tracer = await exhaustQuota(t, node.child.pid);
   if (tracer === undefined) return;
   const first = fetch(`${node.url}/v1/kv/first`, { method: 'PUT', body: 'first' });
-  await eventually('the server knows that it has no room', async () => {
+  await until('the server knows that it has no room', async () => {
     return (await status(node)).diskFull;
   });
   const refused = await fetch(`${node.url}/v1/kv/refused`, { method: 'PUT', body: 'x' });
@@ -404,14 +405,14 @@ async function slowSyncs(t: TestContext, nodes: ThreeNodes): Promise<void> {
   const tracer = await traceSyncs(t, a.child.pid, { delayMs: 4_000 });
   if (tracer === undefined) return;
   await writeSoon(b, 'first');
-  await eventually('the others lead', async () => (await ledBy(b)) + (await ledBy(c)) === 4);
+  await until('the others lead', async () => (await ledBy(b)) + (await ledBy(c)) === 4);
   await writeKeys(b, 'while-slow', 20);
   await tracer.end();
-  await eventually('a follows', async () => (await statusOf(a.url))?.state === 'running');
+  await until('a follows', async () => (await statusOf(a.url))?.state === 'running');
   // An engine that syncs on the thread of the node stops its clock as well: then others do not wait
   // to be asked.
   const why = /"(?:leadership-given-away|timer-late)"/;
-  await eventually('a says why', () => why.test(a.stderr));
+  await until('a says why', () => why.test(a.stderr));
   await assertKeys(a, 'while-slow', 20);
 }
 
@@ -422,7 +423,7 @@ async function failingSync(t: TestContext, nodes: ThreeNodes): Promise<void> {
   const tracer = await traceSyncs(t, a.child.pid, { error: 'EIO' });
   if (tracer === undefined) return;
   await writeSoon(b, 'taken-over');
-  await eventually('a has failed', async () => (await status(a)).state === 'failed');
+  await until('a has failed', async () => (await status(a)).state === 'failed');
   const refused = await fetch(`${a.url}/v1/kv/refused`, { method: 'PUT', body: 'x' });
   assert.equal(((await refused.json()) as { code: string }).code, 'WAL_FAILED');
   await writeKeys(b, 'without-a', 20);
@@ -432,7 +433,7 @@ async function failingSync(t: TestContext, nodes: ThreeNodes): Promise<void> {
   assert.equal(syncCount, 1, 'a failed sync is not tried again');
   assert.equal((await status(a)).state, 'failed');
   const why = /"error":.*(?:Input\/output error|EIO|disk I\/O error).*"node-failed"/;
-  await eventually('a says why', () => why.test(a.stderr));
+  await until('a says why', () => why.test(a.stderr));
   assert.equal(await a.end('SIGKILL'), 'SIGKILL');
   a.restart();
   await allReady([a]);

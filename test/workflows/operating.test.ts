@@ -7,9 +7,9 @@ import { type Client, createClient, createToken } from '../../src/client/with-re
 import { command, defineMachine, query } from '../../src/index.ts';
 import { recipeMachine } from '../../src/recipes/index.ts';
 import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
-import { eventually } from '../server/support.ts';
 import { runCommand } from '../support/command-line.ts';
 import { type PortCluster, portCluster, portTokens } from '../support/port-cluster.ts';
+import { until } from '../support/until.ts';
 
 const byKey = { key: (key: string) => key };
 let isBroken = true;
@@ -93,7 +93,7 @@ test('failed messages are listed, retried and removed as the finding says', asyn
   };
   for (const key of ['ada', 'bob']) await coins.order(key, { waitForMessages: true });
   let advice = '';
-  await eventually('the finding is there', async () => {
+  await until('the finding is there', async () => {
     const { findings } = await own.node('a').explain();
     advice = findings.find(({ cause }) => cause === 'messages-failed')?.nextStep ?? '';
     return advice !== '';
@@ -108,7 +108,7 @@ test('failed messages are listed, retried and removed as the finding says', asyn
   assert.equal(await run(`messages retry mint ${ada}`), '');
   assert.equal(await run(`messages remove mint ${bob}`), '');
   assert.match(await run(`messages retry mint ${bob}`), /no such failed message/);
-  await eventually('it has run', async () => (await coins.count('ada')) === 1);
+  await until('it has run', async () => (await coins.count('ada')) === 1);
   assert.equal(await coins.count('bob'), undefined);
   for (const service of ['mint', 'jobs'])
     assert.equal(await run(`messages list ${service}`), 'no failed messages\n');

@@ -9,8 +9,8 @@ import { systemClock } from '../../src/index.ts';
 import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
 import { errorOf, isBug, problemLimits, problemOf } from '../../src/workflows/problems.ts';
 import { Reporter, warningLimits } from '../../src/workflows/worker/error-reports.ts';
-import { eventually } from '../server/support.ts';
 import { portCluster, portTokens } from '../support/port-cluster.ts';
+import { until } from '../support/until.ts';
 import { reached, sharedStage } from './support.ts';
 
 const stage = sharedStage();
@@ -35,7 +35,7 @@ test('a Buffer and a Uint8Array stay what they are, also in a replay through the
   ]);
   const first = flows.work([files, child]);
   const id = await flows.start(files, bytes);
-  await eventually('it waits', async () => (await flows.inspect(files, id))?.waitsFor === 'upload');
+  await until('it waits', async () => (await flows.inspect(files, id))?.waitsFor === 'upload');
   await first.stop();
   await flows.signal(files, id, 'upload', bytes);
   await using elsewhere = openWorkflows(client);

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { type TestContext, test } from 'node:test';
-import { until } from '../../../test/support/registry-servers.ts';
+import { until } from '../../../test/support/until.ts';
 import type { ObservedEvent } from '../../ports/observer.ts';
 import { virtualClock } from '../../testing/virtual-clock.ts';
 import { systemClock } from '../../time/system-clock.ts';

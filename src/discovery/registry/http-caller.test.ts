@@ -7,7 +7,7 @@ import type { AddressInfo } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { createServer as createTlsServer } from 'node:tls';
 import { freePorts } from '../../../test/support/ports.ts';
-import { until } from '../../../test/support/registry-servers.ts';
+import { until } from '../../../test/support/until.ts';
 import { httpCaller } from './http-caller.ts';
 
 /** Answers in this way, for the time of the test. */

@@ -7,7 +7,7 @@ import { connect, createServer, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import { test } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { until } from '../../../test/support/until.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { type VirtualClock, virtualClock } from '../virtual-clock.ts';
@@ -26,7 +26,7 @@ async function realSubject(): Promise<ClockSubject> {
   return {
     clock: systemClock,
     async until(isDone) {
-      while (!isDone()) await sleep(1);
+      await until(isDone, 1);
     },
     receive(taken) {
       receiver.once('data', taken);

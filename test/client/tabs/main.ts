@@ -9,12 +9,12 @@ import path from 'node:path';
 import process from 'node:process';
 import { type TestContext, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { isDeepStrictEqual } from 'node:util';
 import type { Browser, BrowserContext, Page } from 'playwright-core';
 import { createClient } from '../../../src/client/with-recipes.ts';
 import { allReady, type NodeProcess, openProcesses } from '../../server/node-process.ts';
 import { openBrowser, skipWithoutBrowser } from '../../support/browser.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
+import { until, waitMsMax } from '../../support/until.ts';
 import { nginxFile, openNginx } from './nginx.ts';
 import { openSite, type Site, signWith } from './site.ts';
 
@@ -22,8 +22,6 @@ const tabCount = 10;
 const offlineMs = 120_000;
 /** The first tokens expire while the test watches, and the later ones while it is offline. */
 const ttlMs = { first: 20_000, later: 100_000 };
-/** Only a failure takes this long, however busy the host is. */
-const waitMsMax = 240_000;
 /** Tells `scripts/test-all.ts` that this host lacks something. */
 const cannotRunCode = 77;
 
@@ -117,7 +115,7 @@ test('ten tabs stay live, directly and behind nginx with and without the upgrade
     site.ttlMs = ttlMs.later;
     // A page keeps its token until a node refuses it.
     const before = tabs.map(({ tokenCount }) => tokenCount);
-    await untilEqual(() => tabs.filter((tab, at) => tab.tokenCount === before[at]).length, 0);
+    await until(() => tabs.every((tab, at) => tab.tokenCount !== before[at]), 500);
     await allShow(setUps, `${count}`);
     await addInEveryTab();
   });
@@ -191,20 +189,12 @@ async function openTabs(
 async function allShow(setUps: readonly SetUp[], text: string): Promise<void> {
   const waits = setUps.flatMap(({ name, tabs }) =>
     tabs.map(({ page }, at) => {
-      const shown = () => page.evaluate('summary()');
-      return untilEqual(shown, text, `tab ${at + 1}, ${name}`);
+      const isShown = async () => {
+        const shown = await page.evaluate('summary()');
+        return shown === text || new Error(`it shows ${String(shown)}`);
+      };
+      return until(`tab ${at + 1}, ${name}, shows ${text}`, isShown, 500);
     }),
   );
   await Promise.all(waits);
-}
-
-async function untilEqual(valueNow: () => unknown, wanted: unknown, what = ''): Promise<void> {
-  const endMs = performance.now() + waitMsMax;
-  for (let value = await valueNow(); !isDeepStrictEqual(value, wanted); value = await valueNow()) {
-    assert.ok(
-      performance.now() < endMs,
-      `${what}: still ${String(value)}, and not ${String(wanted)}`,
-    );
-    await sleep(500);
-  }
 }

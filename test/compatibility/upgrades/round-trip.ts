@@ -11,8 +11,9 @@ import { createClient } from '../../../src/client/with-recipes.ts';
 import type { UpgradeJson } from '../../../src/http/operators/json/upgrade.ts';
 import { features } from '../../../src/node/peers/features.ts';
 import { NodeProcess } from '../../server/node-process.ts';
-import { eventually, isReady, type StatusJson, statusOf } from '../../server/support.ts';
+import { isReady, type StatusJson, statusOf } from '../../server/support.ts';
 import { freePorts } from '../../support/ports.ts';
+import { until } from '../../support/until.ts';
 import { assertStored, beginLoad, fillLog, type Load, type LoadOptions } from './load.ts';
 
 export interface Trip extends Omit<LoadOptions, 'wantsSessions'> {
@@ -164,7 +165,7 @@ async function outrun(running: readonly NodeProcess[]): Promise<boolean> {
 /** Asks seldom, to leave the processors to the nodes. */
 async function allReady(nodes: readonly NodeProcess[]): Promise<void> {
   for (const node of nodes) {
-    await eventually(`${node.nodeId} is ready`, async () => {
+    await until(`${node.nodeId} is ready`, async () => {
       assert.ok(!node.hasEnded, `${node.nodeId} has ended: ${node.stderr}`);
       return (node.stdout !== '' && (await isReady(node.url))) || sleep(pollMs, false);
     });
@@ -173,7 +174,7 @@ async function allReady(nodes: readonly NodeProcess[]): Promise<void> {
 
 function awaitWrites({ acknowledged }: Load): Promise<void> {
   const count = acknowledged.length + writesPerStep;
-  return eventually('writes are acknowledged', () => acknowledged.length >= count);
+  return until('writes are acknowledged', () => acknowledged.length >= count);
 }
 
 /** Asks an upgraded node, if one runs. */
@@ -183,11 +184,11 @@ async function awaitStatus(
   isReached: (status: UpgradeJson) => boolean,
 ): Promise<void> {
   if (node === undefined) return;
-  let last = '';
-  await eventually(what, async () => {
-    last = await (await fetch(`${node.url}/v1/upgrade`)).text();
-    return isReached(JSON.parse(last) as UpgradeJson) || sleep(pollMs, false);
-  }).catch((error: unknown) => assert.fail(`${String(error)}: ${last}`));
+  const isSo = async () => {
+    const text = await (await fetch(`${node.url}/v1/upgrade`)).text();
+    return isReached(JSON.parse(text) as UpgradeJson) || new Error(text);
+  };
+  await until(what, isSo, pollMs);
 }
 
 function assertWayBack(cluster: Cluster, expected: number): Promise<void> {

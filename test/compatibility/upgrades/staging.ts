@@ -10,8 +10,9 @@ import { restoreBackup } from '../../../src/index.ts';
 import type { ServeOptions } from '../../../src/server/options/serve.ts';
 import { openServer, type Server } from '../../../src/server/serve/serve.ts';
 import { durableWal } from '../../../src/wal/durable.ts';
-import { eventually, isReady, serveOptions } from '../../server/support.ts';
+import { isReady, serveOptions } from '../../server/support.ts';
 import { freePorts } from '../../support/ports.ts';
+import { until } from '../../support/until.ts';
 import { patient } from './openings.ts';
 
 /**
@@ -36,7 +37,7 @@ export async function stage(t: TestContext, directory: string, nodeIds: readonly
     const server = await openServer(serveOptions(nodeId, members, { ...store, ...how }), () => {});
     t.after(() => server.close());
     own.add(server.http);
-    await eventually(`${nodeId} is ready`, () => isReady(`http://${server.http}`));
+    await until(`${nodeId} is ready`, () => isReady(`http://${server.http}`));
     return server;
   }
   /** Opens a cluster of this node alone, from the backup. */

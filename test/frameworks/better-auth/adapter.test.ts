@@ -13,11 +13,11 @@ import process from 'node:process';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { must } from '../../../src/base/assert.ts';
-import { eventually } from '../../server/support.ts';
 import { root } from '../../support/pages.ts';
 import { freePorts } from '../../support/ports.ts';
 import { stepsOf } from '../../support/steps.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
+import { until } from '../../support/until.ts';
 
 const run = promisify(execFile);
 const ids = ['a', 'b', 'c'];
@@ -93,7 +93,7 @@ async function startCluster(t: TestContext, schemaFile: string) {
   const urls = addresses.slice(0, ids.length).map((address) => `http://${address}`);
   async function killLeader(service: string): Promise<void> {
     let leader: string | undefined;
-    await eventually(`${service} has a leader`, async () => {
+    await until(`${service} has a leader`, async () => {
       const { partitions } = (await (await fetch(`${urls[0]}/v1/partitions`)).json()) as {
         partitions: { machine?: string; leader: string | null }[];
       };

@@ -10,11 +10,11 @@ import { openNode, restoreBackup, saveBackup } from '../../../src/index.ts';
 import { metaKeys } from '../../../src/node/shared/formats/meta.ts';
 import { currentRuntime } from '../../../src/ports/runtime.ts';
 import { segmentWal } from '../../../src/wal/segment.ts';
-import { eventually } from '../../server/support.ts';
 import { memoryStore } from '../../support/memory-store.ts';
 import { pretending } from '../../support/other-platform.ts';
 import { freePorts } from '../../support/ports.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
+import { until } from '../../support/until.ts';
 
 async function hosts(t: TestContext) {
   const root = temporaryDirectory(t);
@@ -87,7 +87,7 @@ test('a continuous backup knows both runtimes of a cluster that has moved', asyn
   const writeOn = async (arch: string): Promise<void> => {
     const { node } = await start('a', arch, { backup: { to } });
     const writtenMs = Date.now();
-    await eventually('the write is in the backup', async () => {
+    await until('the write is in the backup', async () => {
       await node.replicate(1, 'trip', utf8Bytes(arch), { retry: true });
       return (node.status().backup?.newestCutMs ?? 0) > writtenMs;
     });

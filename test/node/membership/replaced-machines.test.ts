@@ -17,12 +17,11 @@ import type { ReplacedNodeOptions, ReplacedNodeReport } from '../../fixtures/rep
 import { type Namespace, networkNamespaces } from '../../support/network-namespaces.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 import { onlyInSoak, testSeed } from '../../support/test-size.ts';
+import { until } from '../../support/until.ts';
 
 const fixture = fileURLToPath(new URL('../../fixtures/replaced-node.ts', import.meta.url));
 const groupSize = 5;
 const partitions = 4;
-/** For a step that the faults may hold up several times. */
-const patienceMs = 180_000;
 
 interface Machine {
   readonly nodeId: string;
@@ -65,13 +64,11 @@ function launch(group: Group): Machine {
   return machine;
 }
 
-async function until({ nodeId, child, reports }: Machine, kind: ReplacedNodeReport['kind']) {
-  for (let waitedMs = 0; !reports.has(kind); waitedMs += 100) {
-    assert.ok(waitedMs < patienceMs, `${nodeId} does not report: ${kind}`);
+function reportOf({ nodeId, child, reports }: Machine, kind: ReplacedNodeReport['kind']) {
+  return until(`${nodeId} reports: ${kind}`, () => {
     assert.equal(child.exitCode ?? child.signalCode, null, `${nodeId} has ended by itself`);
-    await sleep(100);
-  }
-  return reports.get(kind);
+    return reports.get(kind);
+  });
 }
 
 async function terminateOldest(group: Group, signal: NodeJS.Signals): Promise<void> {
@@ -133,7 +130,7 @@ async function replaceAll(group: Group, random: Random): Promise<void> {
     const signal = group.launchCount % 2 === 0 ? 'SIGTERM' : 'SIGKILL';
     const isLaunchedFirst = random.below(2) === 0;
     if (!isLaunchedFirst) await terminateOldest(group, signal);
-    await until(launch(group), 'ready');
+    await reportOf(launch(group), 'ready');
     if (isLaunchedFirst) await terminateOldest(group, signal);
   }
 }
@@ -156,7 +153,7 @@ test('all machines are replaced twice among faults, and no write is lost', optio
     for (const { child } of machines) child.kill('SIGKILL');
   });
   for (let count = 0; count < groupSize; count++) launch(group);
-  for (const machine of machines) await until(machine, 'ready');
+  for (const machine of machines) await reportOf(machine, 'ready');
 
   const disturbed = disturb(group, seededRandom(testSeed));
   const random = seededRandom(testSeed + 1);
@@ -170,13 +167,13 @@ test('all machines are replaced twice among faults, and no write is lost', optio
   assert.ok((await disturbed) >= Object.keys(faults).length, 'every kind of fault has struck');
 
   for (const machine of machines) {
-    await until(machine, 'written');
+    await reportOf(machine, 'written');
     machine.child.send('stop writing');
   }
-  for (const machine of machines) await until(machine, 'quiet');
+  for (const machine of machines) await reportOf(machine, 'quiet');
   for (const machine of machines) {
     machine.child.send('state');
-    const state = await until(machine, 'state');
+    const state = await reportOf(machine, 'state');
     assert.ok(state?.kind === 'state');
     const stored = new Set(state.texts);
     assert.equal(stored.size, state.texts.length, 'no write has taken effect twice');

@@ -8,11 +8,11 @@ import { must } from '../../../src/base/assert.ts';
 import { type KommanderNode, type NodeOptions, openNode } from '../../../src/index.ts';
 import { usualCheckpoint } from '../../../src/node/shared/index.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
-import { eventually } from '../../server/support.ts';
 import { type NodeCluster, nodeCluster } from '../../support/node-cluster.ts';
 import { freePorts } from '../../support/ports.ts';
 import { linkPackages, unpackCommit } from '../../support/release-files.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
+import { until } from '../../support/until.ts';
 
 const data = new Uint8Array(1_048_576);
 /** Entries of `data` that make a checkpoint due by default. */
@@ -175,10 +175,7 @@ test('a node in a worker thread keeps the log for its listener too', async (t) =
     node.on('entryRestored', () => {});
     await node.waitForLeader(1, patient);
     for (let done = 0; done < dueCount; done++) await node.replicate(1, 'put', data, patient);
-    await eventually(
-      'the log is kept',
-      () => statusOf(node).log.keptBy.reason === 'restoreListener',
-    );
+    await until('the log is kept', () => statusOf(node).log.keptBy.reason === 'restoreListener');
   }
   const entryRestored = mock.fn();
   const listeners = { entryRestored };
@@ -210,24 +207,22 @@ test('beside release 0.6.0, a listener keeps its log, and both read the checkpoi
   for (const node of [old, present]) stack.use(node);
   const baseOf = (node: KommanderNode): number => statusOf(node).log.checkpointIndex;
   const lead = (leader: KommanderNode, other: KommanderNode): Promise<void> =>
-    eventually(`${leader.nodeId} leads`, async () => {
+    until(`${leader.nodeId} leads`, async () => {
       if (other.isLeader(1)) await other.transferLeadership(1, leader.nodeId, patient);
       return leader.isLeader(1);
     });
 
   await lead(old, present);
   const { index } = await old.checkpoint(1, patient);
-  await eventually('a short log is compacted', () => baseOf(present) === index);
+  await until('a short log is compacted', () => baseOf(present) === index);
   for (let done = 0; done < dueCount; done++) await old.replicate(1, 'put', data, patient);
-  await eventually('the listener warns', () => warnings.includes('checkpoint-ignored'));
+  await until('the listener warns', () => warnings.includes('checkpoint-ignored'));
   assert.equal(baseOf(present), index);
 
   await lead(present, old);
   // The new leader learns what its follower has stored.
   await present.replicate(1, 'put', 'last', patient);
   const last = await present.checkpoint(1, patient);
-  await eventually('both have it', () =>
-    [old, present].every((node) => baseOf(node) === last.index),
-  );
+  await until('both have it', () => [old, present].every((node) => baseOf(node) === last.index));
   assert.ok(statusOf(present).compactedIndex > dueCount);
 });

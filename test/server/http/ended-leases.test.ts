@@ -6,7 +6,8 @@ import { fieldsIn } from '../../../src/client/protocol/answers.ts';
 import { createClient } from '../../../src/client/with-recipes.ts';
 import { openServer } from '../../../src/server/serve/serve.ts';
 import { freePorts } from '../../support/ports.ts';
-import { eventually, isReady, serveOptions } from '../support.ts';
+import { until } from '../../support/until.ts';
+import { isReady, serveOptions } from '../support.ts';
 
 const unknownLease = '1'.repeat(32);
 
@@ -15,7 +16,7 @@ async function opened(t: TestContext) {
   const server = await openServer(serveOptions('a', members, { partitions: 2 }), () => {});
   t.after(() => server.close());
   const url = `http://${server.http}`;
-  await eventually('the server is ready', () => isReady(url));
+  await until('the server is ready', () => isReady(url));
   async function send(line: string, headers = {}): Promise<unknown> {
     const [method = '', path] = line.split(' ');
     const response = await fetch(url + path, { method, headers });
@@ -52,7 +53,7 @@ test('a repeated put gets its first answer, also when its lease has ended since 
   await putAll();
   const areLeased = async () =>
     (await Promise.all(keys.map((key) => client.get(key)))).every((found) => found?.leased);
-  losing = eventually('the puts have taken effect', areLeased).then(async () => {
+  losing = until('the puts have taken effect', areLeased).then(async () => {
     await lease.revoke();
     losing = undefined;
   });

@@ -13,7 +13,8 @@ import {
 } from '../../../src/client/with-recipes.ts';
 import { openServer, type Server } from '../../../src/server/serve/serve.ts';
 import { freePorts } from '../../support/ports.ts';
-import { eventually, isReady, serveOptions } from '../support.ts';
+import { until } from '../../support/until.ts';
+import { isReady, serveOptions } from '../support.ts';
 
 const hourMs = 3_600_000;
 const unknownLease = '0'.repeat(32);
@@ -27,7 +28,7 @@ before(async () => {
   server = await openServer(serveOptions('a', members, { partitions: 3 }), () => {});
   url = `http://${server.http}`;
   client = createClient({ urls: [url] });
-  await eventually('the server is ready', () => isReady(url));
+  await until('the server is ready', () => isReady(url));
 });
 
 after(() => server.close());

@@ -14,8 +14,9 @@ import { recipeRoutes } from '../../../src/recipe-routes/routes.ts';
 import { serverGroups } from '../../../src/server/api.ts';
 import { openServer, type Server } from '../../../src/server/serve/serve.ts';
 import { freePorts } from '../../support/ports.ts';
+import { until } from '../../support/until.ts';
 import { expectWarnings } from '../../support/warnings.ts';
-import { eventually, isReady, serveOptions } from '../support.ts';
+import { isReady, serveOptions } from '../support.ts';
 
 /** These have names and counts, which read-only tokens may see too. */
 const lists = ['queues', 'locks', 'schedules', 'recipes'];
@@ -126,7 +127,7 @@ before(async (t) => {
     serveOptions('a', members, { partitions: 1, httpTokenFile: file }),
     () => {},
   );
-  await eventually('the server is ready', () => isReady(`http://${server.http}`));
+  await until('the server is ready', () => isReady(`http://${server.http}`));
 });
 
 after(async () => {
@@ -247,10 +248,7 @@ test('a watch gets no event after its prefix is taken from its token, and loses 
   let text = '';
   while (!text.includes('event: ready')) text += (await pieces.next()).value;
   writeFileSync(join(directory, 'tokens'), lines.replace(' read=shared/', ''));
-  await eventually(
-    'the file is read again',
-    async () => !!(await denialOf(own, 'GET /v1/kv/shared/k')),
-  );
+  await until('the file is read again', async () => !!(await denialOf(own, 'GET /v1/kv/shared/k')));
   await (await send(full, 'PUT /v1/kv/shared/secret', 1)).text();
   for await (const piece of pieces) text += piece;
   assert.match(text, /PERMISSION_DENIED/);

@@ -9,7 +9,8 @@ import { importBytesMax, transactionBytesMax } from '../../../src/server/keys/ro
 import { transactionItemsMax } from '../../../src/server/keys/store/extended-command.ts';
 import { openServer, type Server } from '../../../src/server/serve/serve.ts';
 import { freePorts } from '../../support/ports.ts';
-import { eventually, isReady, serveOptions } from '../support.ts';
+import { until } from '../../support/until.ts';
+import { isReady, serveOptions } from '../support.ts';
 import { assertError } from './support.ts';
 
 const hourMs = 3_600_000;
@@ -25,7 +26,7 @@ before(async () => {
   server = await openServer(options, () => {});
   url = `http://${server.http}`;
   client = createClient({ urls: [url] });
-  await eventually('the server is ready', () => isReady(url));
+  await until('the server is ready', () => isReady(url));
 });
 
 after(() => server.close());
