@@ -14,11 +14,9 @@ import type { SnapshotDescriptor } from '../../shared/index.ts';
 import {
   descriptorOf,
   isBorrowed,
-  isRebuiltName,
   machinePart,
   originalIndex,
   partOf,
-  receivedPosition,
   storedData,
   storedName,
 } from '../../shared/index.ts';
@@ -32,6 +30,7 @@ import { closeForReads } from '../state/ranges.ts';
 import { noteStoreTrouble } from '../store-troubles.ts';
 import { enqueueUnit, noteMachineAt } from '../units/queue.ts';
 import { durableIndexOf } from './bases.ts';
+import { hasServiceStore, isStoreUncertain } from './own-store.ts';
 import { emptyMachine } from './range-machine.ts';
 import { settleSnapshotWait } from './snapshots.ts';
 import { damagedBase, holdSnapshot, openStored } from './stored.ts';
@@ -178,21 +177,17 @@ export async function restoreBase(
   // log did, and the log is lost. So refuse a non-empty store with an empty log.
   if (isLogEmpty && machine?.restoreRange !== undefined && (durableIndex ?? 0) > 0)
     throw storeWithoutLog(partition);
-  // A store whose index equals that of the snapshot normally has its state. In two cases it may
-  // not, so the snapshot is restored anyway. If the snapshot came from a leader, the store may have
-  // been emptied when its replica moved away, which keeps its index. If it came from a rebuild of a
-  // diverged replica, the old state and the new one have the same index.
-  const name = descriptor?.stored?.name ?? '';
-  const mayBeEmpty = receivedPosition(name) !== undefined && machine?.restoreRange !== undefined;
-  const isStoreUncertain = (mayBeEmpty || isRebuiltName(name)) && durableIndex === neededIndex;
-  if (durableIndex !== undefined && durableIndex >= neededIndex && !isStoreUncertain) {
+  if (
+    durableIndex !== undefined &&
+    durableIndex >= neededIndex &&
+    !isStoreUncertain(partition, durableIndex)
+  ) {
     noteMachineAt(partition, durableIndex);
     return reviewVersion(replicas, partition);
   }
   if (snapshot !== undefined) return restoreMachine(replicas, partition, snapshot);
   if (descriptor === undefined) return;
-  const isServiceStore = machine?.agenda !== undefined && machine.recallsResults === true;
-  if (isServiceStore && durableIndex !== undefined && hasOtherVoter(partition)) {
+  if (hasServiceStore(partition) && durableIndex !== undefined && hasOtherVoter(partition)) {
     const message = `the database of partition ${partition.id} ends at entry ${durableIndex}, but the log starts after entry ${neededIndex}: a file was lost or replaced`;
     noteMachineAt(partition, neededIndex);
     return noteStoreTrouble(replicas, partition.id, { kind: 'unusable', message });

@@ -160,8 +160,8 @@ export function localSnapshotName(
 }
 
 /**
- * The name for another replica's snapshot from which this replica is rebuilt. This replica may have
- * a snapshot of its own at the same position.
+ * The name for a snapshot that overrules a machine's own store with the same index, such as the
+ * copy from which a replica is rebuilt. There may be another snapshot at the same position.
  */
 export function rebuiltName(
   partitionId: PartitionId,
