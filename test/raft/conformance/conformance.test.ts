@@ -3,30 +3,23 @@
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import {
-  cpSync,
-  mkdirSync,
-  mkdtempSync,
-  readdirSync,
-  readFileSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
+import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, relative } from 'node:path';
 import { describe, it } from 'node:test';
 import { areEqual, comparableLines, diffLines, formatDiff } from './compare.ts';
 import { DataFileError, parseDataFile } from './data-file.ts';
 import { openInteractionDriver } from './interaction-driver.ts';
 import { openQuorumDriver } from './quorum-driver.ts';
-import { leftOutFile, replayFolder, summaryOf } from './runner.ts';
+import { replayFolder, summaryOf } from './runner.ts';
+import { kinds, scenariosIn } from './scenarios.ts';
 
 /** The data is not part of the project. If this variable names it, its tests are never skipped. */
 const etcdData = process.env.ETCD_RAFT_DATA ?? '';
 const withData = {
   skip:
     etcdData === '' &&
-    'ETCD_RAFT_DATA does not name the data of etcd/raft; CONTRIBUTING.md says how to get it',
+    'ETCD_RAFT_DATA does not name a clone of etcd/raft; CONTRIBUTING.md says how to get it',
 };
 
 function runMain(...args: readonly string[]): { status: number | null; lines: readonly string[] } {
@@ -35,15 +28,17 @@ function runMain(...args: readonly string[]): { status: number | null; lines: re
   return { status, lines: stdout.trimEnd().split('\n') };
 }
 
+function filesIn(folder: string): string[] {
+  return kinds.flatMap((kind) => scenariosIn(folder, kind));
+}
+
 /**
  * Every directive of these files has one separator line, so this is their number, found without the
  * parser.
  */
 function separatorCount(folder: string): number {
-  const files = readdirSync(folder, { recursive: true, encoding: 'utf8' });
-  const texts = files.filter((file) => file.endsWith('.txt') && !file.endsWith(leftOutFile));
-  return texts
-    .flatMap((file) => readFileSync(join(folder, file), 'utf8').split('\n'))
+  return filesIn(folder)
+    .flatMap((file) => readFileSync(file, 'utf8').split('\n'))
     .filter((line) => line === '----').length;
 }
 
@@ -94,6 +89,7 @@ describe('conformance with the scenarios of etcd/raft', withData, () => {
     assert.deepEqual(tally.reports, []);
     assert.equal(tally.failed, 0);
     assert.ok(tally.passed > 0);
+    assert.ok(filesIn(etcdData).length >= 25);
   });
 
   it('prints the same when cores keep their copies of entries in memory', () => {
@@ -140,10 +136,8 @@ describe('the conformance runner', () => {
     () => {
       const folder = mkdtempSync(join(tmpdir(), 'conformance-'));
       try {
-        cpSync(etcdData, folder, { recursive: true });
-        const files = readdirSync(folder, { recursive: true, encoding: 'utf8' })
-          .filter((file) => file.endsWith('.txt') && !file.endsWith(leftOutFile))
-          .map((file) => join(folder, file));
+        for (const file of filesIn(etcdData)) cpSync(file, join(folder, relative(etcdData, file)));
+        const files = filesIn(folder);
         for (const file of files) spoilLastExpectation(file);
         const tally = replayFolder(folder);
         const spoiled = new Set(
@@ -171,6 +165,21 @@ describe('the conformance runner', () => {
     });
     withFolder({ 'quorum/vote.txt': '# nothing here\n' }, (folder) => {
       assert.equal(summaryOf(replayFolder(folder)), '2 passed, 1 failed');
+    });
+  });
+
+  it('replays only the listed files of a clone, and fails for each that is missing', () => {
+    const clone = {
+      'quorum/testdata/joint_vote.txt': 'vote\n----\nVoteWon\n',
+      'confchange/testdata/zero.txt':
+        'simple\nv1\n----\nvoters=(1)\n1: StateProbe match=0 next=1\n',
+      'testdata/campaign.txt': 'log-level none\n----\nok\n',
+      'testdata/unlisted.txt': 'conquer 1\n----\nok\n',
+    };
+    withFolder(clone, (folder) => {
+      const tally = replayFolder(folder);
+      assert.equal(summaryOf(tally), '3 passed, 22 failed');
+      for (const report of tally.reports) assert.match(report, /\.txt: no such file$/);
     });
   });
 

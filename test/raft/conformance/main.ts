@@ -1,6 +1,6 @@
-// The conformance run from the command line: `npm run conformance -- DIR`, where DIR holds the
-// folders `quorum`, `confchange` and `interaction`. Prints a difference per failed directive and
-// ends with "N passed, M failed".
+// The conformance run from the command line: `npm run conformance -- DIR`, where DIR is a clone of
+// etcd/raft, or holds the folders `quorum`, `confchange` and `interaction`. Prints a difference per
+// failed directive and ends with "N passed, M failed".
 
 import { replayFolder, summaryOf } from './runner.ts';
 

@@ -1,18 +1,15 @@
 // Replays a folder of scenarios and counts: every directive with an expected output passes or
-// fails. Only `leftOutFile` is skipped: an absent or empty folder, an unreadable file and an error
-// thrown by the core are failures.
+// fails. An absent or empty folder, a missing or unreadable file and an error thrown by the core
+// are failures.
 
-import { readdirSync, readFileSync, statSync } from 'node:fs';
-import { join } from 'node:path';
+import { existsSync, readFileSync } from 'node:fs';
 import { DirectiveError } from './arguments.ts';
 import { areEqual, comparableLines, diffLines, formatDiff, printedLines } from './compare.ts';
 import { openConfChangeDriver } from './confchange-driver.ts';
 import { DataFileError, type Directive, parseDataFile } from './data-file.ts';
 import { openInteractionDriver } from './interaction-driver.ts';
 import { openQuorumDriver } from './quorum-driver.ts';
-
-/** It needs etcd's lease, which counts ticks. Ours needs a clock, and is not in the core. */
-export const leftOutFile = 'forget_leader_read_only_lease_based.txt';
+import { type Kind, scenariosIn } from './scenarios.ts';
 
 type Driver = (directive: Directive) => string;
 
@@ -31,15 +28,12 @@ export interface ReplayOptions {
   readonly trimsLogs: boolean;
 }
 
-/**
- * Replays the scenarios of each kind, which are in a folder of its name. Every file begins with
- * fresh state.
- */
+/** Replays the scenarios of each kind. Every file begins with fresh state. */
 export function replayFolder(folder: string, options: ReplayOptions = { trimsLogs: true }): Tally {
   return sum([
-    replayKind(join(folder, 'quorum'), openQuorumDriver),
-    replayKind(join(folder, 'confchange'), openConfChangeDriver),
-    replayKind(join(folder, 'interaction'), () => openInteractionDriver(options)),
+    replayKind(folder, 'quorum', openQuorumDriver),
+    replayKind(folder, 'confchange', openConfChangeDriver),
+    replayKind(folder, 'interaction', () => openInteractionDriver(options)),
   ]);
 }
 
@@ -48,23 +42,14 @@ export function summaryOf({ passed, failed }: Tally): string {
   return `${passed} passed, ${failed} failed`;
 }
 
-function replayKind(folder: string, openDriver: () => Driver): Tally {
-  if (statSync(folder, { throwIfNoEntry: false })?.isDirectory() !== true) {
-    return failure(`${folder}: no such folder`);
-  }
-  const files = listFiles(folder);
-  if (files.length === 0) return failure(`${folder}: holds no files`);
+function replayKind(folder: string, kind: Kind, openDriver: () => Driver): Tally {
+  const files = scenariosIn(folder, kind);
+  if (files.length === 0) return failure(`${folder}: has neither testdata nor files in ${kind}`);
   return sum(files.map((file) => replayFile(file, openDriver())));
 }
 
-function listFiles(folder: string): string[] {
-  return readdirSync(folder, { recursive: true, withFileTypes: true })
-    .filter((entry) => entry.isFile() && !entry.name.startsWith('.') && entry.name !== leftOutFile)
-    .map((entry) => join(entry.parentPath, entry.name))
-    .sort();
-}
-
 function replayFile(file: string, driver: Driver): Tally {
+  if (!existsSync(file)) return failure(`${file}: no such file`);
   const directives = readDirectives(file);
   if (directives instanceof DataFileError) return failure(`${file}: ${directives.message}`);
   const tallies = directives.map((directive) => replayDirective(file, driver, directive));
