@@ -1,7 +1,7 @@
-// Checks the directories and the backup of release 0.8.0: a cluster that was restored, ran the image
-// `two`, was rolled back to `one`, and was killed. `two` adds two services, and drops a column and
-// an index of the frozen `shop`. The runs are in version 5 of the workflows. The builds include
-// the functions that esbuild (MIT License) adds to a bundle.
+// Checks the directories and the backup of release 0.8.0: a cluster that was restored, ran the
+// image `two`, was rolled back to `one`, and was killed. `two` adds two services, and drops a
+// column and an index of the frozen `shop`. The runs are in version 5 of the workflows. The builds
+// include the functions that esbuild (MIT License) adds to a bundle.
 
 import assert from 'node:assert/strict';
 import { basename, join } from 'node:path';
@@ -36,7 +36,11 @@ const ledger = defineMachine({
       Number(db.prepare('INSERT INTO words (word) VALUES (?)').run(word).lastInsertRowid),
   },
   queries: {
-    all: (db) => db.prepare('SELECT word FROM words ORDER BY id').all().flatMap(Object.values),
+    all: (db) =>
+      db
+        .prepare('SELECT word FROM words ORDER BY id')
+        .all()
+        .map(({ word }) => word),
   },
 });
 

@@ -1,6 +1,6 @@
 // Checks the logs and the backup of release 0.8.0 for a program with `savedIndex`. The entries are
-// the numbers from 1 on. The voters have saved their states before the last checkpoint. Two learners
-// have skipped entries, and `mended` has then started with a copy of a state.
+// the numbers from 1 on. The voters have saved their states before the last checkpoint. Two
+// learners have skipped entries, and `mended` has then started with a copy of a state.
 
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
