@@ -7,11 +7,10 @@ import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:
 import { tmpdir } from 'node:os';
 import path from 'node:path';
 import process from 'node:process';
-import { NodeProcess } from '../test/server/node-process.ts';
-import { isReady } from '../test/server/support.ts';
+import { serveProcess } from '../test/support/node-process.ts';
 import { root } from '../test/support/pages.ts';
 import { freePorts } from '../test/support/ports.ts';
-import { until } from '../test/support/until.ts';
+import { allReady } from '../test/support/ready.ts';
 
 const packages = ['@keyv/test-suite@2.1.2', 'keyv@5.6.0', 'vitest@4.1.12'];
 
@@ -43,16 +42,16 @@ if (!existsSync(vitest)) install();
 const data = mkdtempSync(path.join(tmpdir(), 'kommander-keyv-'));
 const [port, httpPort] = await freePorts(2);
 const flags = ['--members', `a=127.0.0.1:${port}`, '--data', data, '--stop-with-parent'];
-const server = new NodeProcess('a', `127.0.0.1:${httpPort}`, flags);
+const server = serveProcess('a', `127.0.0.1:${httpPort}`, flags);
 try {
-  await until('the server is ready', () => isReady(server.url));
+  await allReady([server]);
   writeFileSync(path.join(project, 'keyv.test.js'), testText(server.url));
   const words = [vitest, 'run', '--root', project, '--testTimeout', '20000'];
   const suite = spawn(process.execPath, words, { stdio: 'inherit' });
   await once(suite, 'exit');
   process.exitCode = suite.exitCode ?? 1;
 } finally {
-  if (!server.hasEnded) await server.end('SIGKILL');
+  await server.end('SIGKILL');
   rmSync(data, { recursive: true, force: true });
 }
 

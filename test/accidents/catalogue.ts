@@ -2,10 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
-import { allReady } from '../server/node-process.ts';
 import { statusOf } from '../server/support.ts';
 import { testCertificates } from '../support/certificates.ts';
 import { smallDisk, type Tracer, traceSyncs } from '../support/disk-faults.ts';
+import { allReady } from '../support/ready.ts';
 import { until } from '../support/until.ts';
 import { Ballast } from './ballast.ts';
 import {

@@ -8,10 +8,11 @@ import { networkInterfaces } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { signCertificate } from '../../src/cli/certificates/x509.ts';
-import { allReady, type NodeProcess, openProcesses } from '../server/node-process.ts';
 import { statusOf } from '../server/support.ts';
 import type { CertificatesOf } from '../support/certificates.ts';
 import { runCommand } from '../support/command-line.ts';
+import { type NodeProcess, openProcesses } from '../support/node-process.ts';
+import { allReady } from '../support/ready.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 

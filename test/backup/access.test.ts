@@ -9,11 +9,9 @@ import { test } from 'node:test';
 import { lagText } from '../../src/cli/text/backup.ts';
 import { openNode } from '../../src/index.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
-import { openServer } from '../../src/server/serve/serve.ts';
-import { serveOptions } from '../server/support.ts';
 import { runCommand, startCommand } from '../support/command-line.ts';
 import { memoryStore } from '../support/memory-store.ts';
-import { freePorts } from '../support/ports.ts';
+import { readyServer } from '../support/real-nodes.ts';
 import { faultyProxy, s3Bucket, s3Keys, serveHttp, simpleS3 } from '../support/s3-servers.ts';
 import { testCluster } from '../support/seeded-cluster.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -77,14 +75,9 @@ test('the server and the commands take the key and the endpoint, and say how the
   const { env } = process;
   process.env = { ...variables };
   t.after(() => Object.assign(process, { env }));
-  const [port] = await freePorts(1);
   const access = { backupTo: bucket, backupKeyFile: keyFile, backupEndpoint: store.endpoint };
-  const options = serveOptions(
-    'a',
-    { a: `127.0.0.1:${port}` },
-    { ...access, backupSse: 'aws:kms', backupSseKmsKeyId: 'alias/b', partitions: 1 },
-  );
-  const server = await openServer(options, () => {});
+  const encryption = { backupSse: 'aws:kms', backupSseKmsKeyId: 'alias/b' } as const;
+  const server = await readyServer({ ...access, ...encryption, partitions: 1 });
   const place = ['--from', bucket, '--backup-endpoint', store.endpoint];
   const list = (more: Record<string, string>, ...flags: string[]) =>
     runCommand(['backup', 'list', ...place, ...flags], more);

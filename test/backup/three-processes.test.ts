@@ -3,19 +3,17 @@
 // Slow: it waits for real seconds.
 
 import assert from 'node:assert/strict';
-import { fork } from 'node:child_process';
-import { once } from 'node:events';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { seededRandom } from '../../src/base/random.ts';
 import { type BackupStatus, openNode, restoreBackup } from '../../src/index.ts';
 import { segmentWal } from '../../src/wal/segment.ts';
+import { NodeProcess } from '../support/node-process.ts';
 import { freePorts } from '../support/ports.ts';
-import { quickStart } from '../support/quick-start.ts';
 import * as s3 from '../support/s3-servers.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { sized, testSeed } from '../support/test-size.ts';
 import { until } from '../support/until.ts';
 import { type Account, type Acknowledged, firstBalance, wallet } from '../support/wallet.ts';
@@ -25,7 +23,7 @@ const restoreCount = 20;
 const stageMs = sized(1_500, 6_000);
 const place = { region: s3.s3Region, key: '0f'.repeat(32) };
 const bucket = `s3://${s3.s3Bucket}/wallet`;
-const program = new URL('../fixtures/wallet-node.ts', import.meta.url);
+const program = join(import.meta.dirname, '../fixtures/wallet-node.ts');
 
 interface Member {
   /** The node's first message answers no request. */
@@ -33,37 +31,33 @@ interface Member {
   kill(): Promise<unknown>;
 }
 
-function startMember(options: object, steps: Acknowledged[]): Member {
+function startMember(t: TestContext, options: object, steps: Acknowledged[]): Member {
+  const inherited = Object.keys(process.env).filter((name) => name.startsWith('AWS_'));
   const env = {
-    NODE_COMPILE_CACHE: process.env.NODE_COMPILE_CACHE,
+    ...Object.fromEntries(inherited.map((name) => [name, undefined])),
     AWS_ACCESS_KEY_ID: s3.s3Keys.accessKeyId,
     AWS_SECRET_ACCESS_KEY: s3.s3Keys.secretAccessKey,
   };
-  const child = fork(program, [JSON.stringify(options)], { execArgv: [quickStart], env });
-  const exited = once(child, 'exit');
-  child.on('message', ({ step, status }: { step?: Acknowledged; status?: BackupStatus }) =>
-    step === undefined ? child.emit('status', status) : steps.push(step),
+  const node = new NodeProcess([program, JSON.stringify(options)], { t, env, ipc: true });
+  const answers: { status: BackupStatus }[] = [];
+  node.child.on('message', ({ step, status }: { step?: Acknowledged; status: BackupStatus }) =>
+    step === undefined ? answers.push({ status }) : steps.push(step),
   );
   return {
     async ask(request) {
-      if (request !== undefined) child.send(request);
-      const ended = exited.then(() => assert.fail('a node has ended'));
-      return (await Promise.race([once(child, 'status'), ended]))[0] as BackupStatus;
+      if (request !== undefined) node.child.send(request);
+      return (await node.until('the node answers', () => answers.shift())).status;
     },
-    kill() {
-      child.kill('SIGKILL');
-      return exited;
-    },
+    kill: () => node.end('SIGKILL'),
   };
 }
 
 test(`every restore has the exact sum, and all that was acknowledged 5 s before; seed ${testSeed}`, {
   timeout: 600_000,
 }, async (t) => {
-  const directory = await mkdtemp(join(tmpdir(), 'kommander-'));
+  const directory = temporaryDirectory(t);
   const running = new Map<string, Member>();
   const killAll = () => Promise.all([...running.values()].map((member) => member.kill()));
-  t.after(() => killAll().then(() => rm(directory, { recursive: true, force: true })));
   const isReal = sized(false, true) && !s3.skipWithoutS3('minio');
   await using store = await (isReal ? s3.startS3('minio') : s3.simpleS3());
   const random = seededRandom(testSeed);
@@ -82,7 +76,7 @@ test(`every restore has the exact sum, and all that was acknowledged 5 s before;
     const backup = { to: bucket, endpoint: proxy.endpoint, ...place };
     const load = { seed: testSeed + startCount++, pauseMs: sized(60, 5) };
     const options = { nodeId, members, data: join(directory, nodeId), partitions: 3, backup };
-    const member = startMember({ ...options, ...load }, steps);
+    const member = startMember(t, { ...options, ...load }, steps);
     running.set(nodeId, member);
     return member.ask();
   };
@@ -112,8 +106,11 @@ test(`every restore has the exact sum, and all that was acknowledged 5 s before;
   const beforeMergeMs = Date.now();
   tell('merge');
   await ask(other, 'merge');
+  // The outage is to outlast the lag that a restore may have.
   await sleep(lagMsMax);
-  assert.match((await ask(other, 'status')).failure ?? '', /store of the backup/);
+  await until('the node says that the store is away', async () =>
+    /store of the backup/.test((await ask(other, 'status')).failure ?? ''),
+  );
   tell('the store is back');
   isAway = false;
   await awaitCut(other);

@@ -7,11 +7,8 @@ import { rebuildPrompt, verificationText } from '../../src/cli/text/comparison.t
 import type { ComparisonJson, VerificationJson } from '../../src/http/operators/json/comparison.ts';
 import { KeyValueMachine } from '../../src/server/keys/store/machine.ts';
 import { withFlippedBit } from '../accidents/flipped-bit.ts';
-import { ServersInProcess, singleServer } from '../server/in-process.ts';
-import { isReady } from '../server/support.ts';
 import { runCommand } from '../support/command-line.ts';
-import { freePorts } from '../support/ports.ts';
-import { until } from '../support/until.ts';
+import { realNodes, singleServer } from '../support/real-nodes.ts';
 import { scriptedNode } from './support.ts';
 
 const equal: ComparisonJson = {
@@ -20,14 +17,10 @@ const equal: ComparisonJson = {
 };
 
 test('verify names the replica that differs, and only a confirmed rebuild overwrites it (slow)', async (t) => {
-  await using servers = new ServersInProcess();
-  const ports = await freePorts(3);
-  const members = ports.map((port, at) => `${'abc'[at]}=127.0.0.1:${port}`).join();
-  const flags = { members, wal: 'memory', partitions: '1', http: '127.0.0.1:0' };
-  const urls = new Map<string, string>();
-  for (const id of 'abc') urls.set(id, (await servers.open(id, flags)).url);
-  for (const url of urls.values()) await until('ready', () => isReady(url));
-  const run = (line: string, at = 'a') => runCommand([...line.split(' '), `--url=${urls.get(at)}`]);
+  await using servers = await realNodes(['a', 'b', 'c']);
+  await servers.form((id) => servers.serveFlags(id, { wal: 'memory', partitions: '1' }));
+  const run = (line: string, at = 'a') =>
+    runCommand([...line.split(' '), `--url=${servers.url(at)}`]);
   assert.partialDeepStrictEqual(await run('verify'), { code: 0, stderr: '' });
 
   t.mock.method(KeyValueMachine.prototype, 'apply', withFlippedBit('k'));

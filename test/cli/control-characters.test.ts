@@ -6,8 +6,8 @@ import { examinationText, warning } from '../../src/cli/doctor/check.ts';
 import { alignedLines } from '../../src/cli/terminal/table.ts';
 import { statusTable } from '../../src/cli/text/status.ts';
 import { createClient } from '../../src/client/with-recipes.ts';
-import { singleServer } from '../server/in-process.ts';
 import { runCommand } from '../support/command-line.ts';
+import { singleServer } from '../support/real-nodes.ts';
 
 const name = 'a\nfake\tb\r\u001b[2K\u0085\u2028';
 const shown = 'a\\nfake\\tb\\u000d\\u001b[2K\\u0085\\u2028';

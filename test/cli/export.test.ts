@@ -19,7 +19,7 @@ import { sqlite } from '../../src/sqlite/index.ts';
 import { exportLimits, exportPartition } from '../../src/sqlite/operators/exports.ts';
 import { loadSqlite } from '../../src/wal/directory/node-sqlite.ts';
 import { type Outcome, runCommand } from '../support/command-line.ts';
-import { type PortCluster, portCluster, portTokens } from '../support/port-cluster.ts';
+import { portCluster, portTokens, type RealNodes } from '../support/real-nodes.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 
@@ -63,7 +63,7 @@ const fresh = defineMachine({
   commands: { nothing() {} },
 });
 
-let cluster: PortCluster;
+let cluster: RealNodes;
 const node = () => cluster.node('a');
 const service = () => node().service(shop);
 

@@ -16,7 +16,7 @@ import { command, defineMachine, query } from '../../src/index.ts';
 import { importsMax, marksAfter } from '../../src/services/service/imports.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
 import { type Outcome, runCommand } from '../support/command-line.ts';
-import { type PortCluster, portCluster, portTokens } from '../support/port-cluster.ts';
+import { portCluster, portTokens, type RealNodes } from '../support/real-nodes.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 
@@ -64,7 +64,7 @@ const company = defineMachine({
   queries: { get: (db, sql: string) => Object.values(db.get(sql) ?? {}) },
 });
 
-let cluster: PortCluster;
+let cluster: RealNodes;
 /** Each test imports numbers of its own, from here on. */
 let firstNumber = 0;
 const node = () => cluster.node('a');

@@ -8,9 +8,9 @@ import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { pathOf, treeOf } from '../../src/cli/command.ts';
 import { buildProgram } from '../../src/cli/program.ts';
-import { singleServer } from '../server/in-process.ts';
 import { entryFile, runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
+import { singleServer } from '../support/real-nodes.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { jsonLines } from './support.ts';
 

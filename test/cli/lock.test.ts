@@ -8,8 +8,8 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { runUnderLease } from '../../src/cli/running/under-lease.ts';
 import { createClient } from '../../src/client/with-recipes.ts';
-import { singleServer } from '../server/in-process.ts';
 import { entryFile, runCommand } from '../support/command-line.ts';
+import { singleServer } from '../support/real-nodes.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 

@@ -9,11 +9,10 @@ import { judgeHeap, judgeMemory, judgeSnapshotFit } from '../../src/cli/doctor/m
 import { statusTable } from '../../src/cli/text/status.ts';
 import type { NodeReport } from '../../src/index.ts';
 import { storedStates } from '../../src/offline/stores/state-sizes.ts';
-import { openServer } from '../../src/server/serve/serve.ts';
-import { singleServer } from '../server/in-process.ts';
-import { isReady, serveOptions } from '../server/support.ts';
 import { runCommand, startCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
+import { allReady } from '../support/ready.ts';
+import { RealNodes, singleServer } from '../support/real-nodes.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 import { scriptedNode } from './support.ts';
@@ -59,10 +58,8 @@ test('a put that is refused for lack of memory is offered to no other node (slow
 test('a server whose state does not fit ends with what it needs and exit code 4, as doctor foretells (slow)', async (t) => {
   const [data, raft] = [temporaryDirectory(t), `127.0.0.1:${(await freePorts(1))[0]}`];
   const changes = { wal: 'segment', data, partitions: 1, memoryBytesMax: 64 * mib } as const;
-  const options = serveOptions('a', { a: raft }, { ...changes, memoryGuard: false });
-  const server = await openServer(options, () => {});
-  t.after(() => server.close());
-  await until('ready', () => isReady(`http://${server.http}`));
+  const server = await new RealNodes({ a: raft }, t).serve('a', { ...changes, memoryGuard: false });
+  await allReady([server]);
   const put = await runCommand(['put', 'k', 'v', '--url', server.http]);
   assert.equal(put.code, 0, 'without the guard nothing is refused');
   const body = new Uint8Array(mib);

@@ -14,8 +14,8 @@ import { openRecipes, recipeMachine } from '../../src/recipes/index.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
 import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
 import { entryFile, runCommand } from '../support/command-line.ts';
-import { portCluster, portTokens } from '../support/port-cluster.ts';
 import { computed, printedCommands, shellWords } from '../support/printed-commands.ts';
+import { portCluster, portTokens } from '../support/real-nodes.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 

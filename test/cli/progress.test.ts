@@ -4,12 +4,10 @@ import assert from 'node:assert/strict';
 import type { ServerResponse } from 'node:http';
 import { type TestContext, test } from 'node:test';
 import { systemClock } from '../../src/time/system-clock.ts';
-import { ServersInProcess } from '../server/in-process.ts';
-import { isReady } from '../server/support.ts';
 import { runCommand } from '../support/command-line.ts';
-import { freePorts } from '../support/ports.ts';
+import { freeMembers, memberList } from '../support/ports.ts';
+import { readyServer } from '../support/real-nodes.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
-import { until } from '../support/until.ts';
 import { jsonLines, scriptedNode } from './support.ts';
 
 /** A node whose change takes ten seconds, and ends at the second poll. */
@@ -82,19 +80,12 @@ test('a change of the members counts its steps, also as JSON', async (t) => {
 
 test('backup, restore and the commands for stores say how far they are (slow)', async (t) => {
   const folder = temporaryDirectory(t);
-  await using servers = new ServersInProcess();
-  const members = `a=127.0.0.1:${(await freePorts(1))[0]}`;
-  const { url } = await servers.open('a', {
-    members,
-    http: '127.0.0.1:0',
-    data: `${folder}/a`,
-    wal: 'segment',
-    partitions: '1',
-  });
-  await until('it is ready', () => isReady(url));
+  const server = await readyServer({ data: `${folder}/a`, wal: 'segment', partitions: 1 }, t);
+  const { url } = server;
+  const members = memberList(await freeMembers(['a']));
   await runCommand(['put', 'k', 'v', '--url', url]);
   const copy = await (await fetch(`${url}/v1/backup`, { method: 'POST' })).bytes();
-  await servers[Symbol.asyncDispose]();
+  await server.close();
   const env = { KOMMANDER_URL: await scriptedNode(t, (_, response) => response.end(copy)) };
   let nowMs = 0;
   t.mock.method(systemClock, 'monotonicMs', () => (nowMs += 10_000));

@@ -20,7 +20,7 @@ import { sqlite } from '../../src/sqlite/index.ts';
 import { pageLimits } from '../../src/sqlite/operators/pages.ts';
 import { readerLimits, readers } from '../../src/sqlite/processes/readers.ts';
 import { type Outcome, runCommand } from '../support/command-line.ts';
-import { type PortCluster, portCluster, portTokens } from '../support/port-cluster.ts';
+import { portCluster, portTokens, type RealNodes } from '../support/real-nodes.ts';
 
 const schema = `
   CREATE TABLE shows (id TEXT PRIMARY KEY, free INTEGER CHECK (free >= 0), city TEXT COLLATE NOCASE,
@@ -71,7 +71,7 @@ const carts = defineMachine({
   queries: { count: query(byId, ({ counts }, id) => Number(counts.get(id))) },
 });
 
-let cluster: PortCluster;
+let cluster: RealNodes;
 const node = () => cluster.node('a');
 
 before(async () => {

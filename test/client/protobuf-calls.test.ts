@@ -24,7 +24,8 @@ import {
   type PlainMessage,
   plainClient,
 } from '../support/grpc-client.ts';
-import { freePorts } from '../support/ports.ts';
+import { freeMembers } from '../support/ports.ts';
+import { allReady } from '../support/ready.ts';
 import { skipWithout } from '../support/registry-servers.ts';
 
 const root = path.join(import.meta.dirname, '../..');
@@ -49,9 +50,8 @@ async function openCluster(
     readonly proposalTimeoutMs?: number;
   } = {},
 ): Promise<Cluster> {
-  const ports = await freePorts(nodeIds.length);
-  const endpoints = ports.map((port) => `127.0.0.1:${port}`);
-  const members = Object.fromEntries(nodeIds.map((nodeId, at) => [nodeId, endpoints[at] ?? '']));
+  const members = await freeMembers(nodeIds);
+  const endpoints = Object.values(members);
   const nodes = await Promise.all(
     nodeIds.slice(0, running).map((nodeId) =>
       openNode({
@@ -61,6 +61,7 @@ async function openCluster(
       }),
     ),
   );
+  if (running === nodeIds.length) await allReady(nodes.map((node) => ({ node })));
   const clients: PlainClient[] = [];
   return {
     nodes,

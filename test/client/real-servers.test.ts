@@ -14,10 +14,11 @@ import { pipeline } from 'node:stream';
 import { json } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import { createClient } from '../../src/client/with-recipes.ts';
-import { ServersInProcess, singleServer } from '../server/in-process.ts';
-import { allReady, NodeProcess } from '../server/node-process.ts';
+import { serveProcess } from '../support/node-process.ts';
 import { root } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
+import { allReady } from '../support/ready.ts';
+import { RealNodes, singleServer } from '../support/real-nodes.ts';
 import { skipWithout } from '../support/registry-servers.ts';
 import { sized } from '../support/test-size.ts';
 import { until } from '../support/until.ts';
@@ -173,16 +174,12 @@ test('every write takes effect once and is watched once, while answers are lost,
   const members = endpoints.map((endpoint, at) => `${'abc'[at]}=${endpoint}`).join();
   const flags = { members, wal: 'memory', partitions: '1' };
   const written = Object.entries(flags).map(([name, value]) => `--${name}=${value}`);
-  const a = new NodeProcess(
-    'a',
-    http,
-    [...written, '--stop-with-parent'],
-    path.join(root, 'dist/server/main.js'),
-  );
+  const entry = path.join(root, 'dist/server/main.js');
+  const a = serveProcess('a', http, [...written, '--stop-with-parent'], { entry });
   t.after(() => a.child.kill('SIGKILL'));
-  await using servers = new ServersInProcess();
+  await using servers = new RealNodes();
   const others = await Promise.all(
-    ['b', 'c'].map((id) => servers.open(id, { ...flags, http: '127.0.0.1:0' })),
+    ['b', 'c'].map((id) => servers.serveFlags(id, { ...flags, http: '127.0.0.1:0' })),
   );
   await allReady([a]);
   const change = async (what: string, body: string): Promise<boolean> =>

@@ -18,9 +18,9 @@ import { openRequestsMax } from '../../src/client/core/long-requests.ts';
 import { createClient, createToken } from '../../src/client/with-recipes.ts';
 import type { NodeOptions } from '../../src/index.ts';
 import { fullToken, openPorts, type Ports } from '../http/services/support.ts';
-import { singleServer } from '../server/in-process.ts';
 import { openBrowser, skipWithoutBrowser as skip } from '../support/browser.ts';
 import { filesOf, inDirectory, root, writeInto } from '../support/pages.ts';
+import { singleServer } from '../support/real-nodes.ts';
 import { until } from '../support/until.ts';
 
 /** Draws the manual's component, and gives the test what it needs in the page. */

@@ -5,8 +5,9 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { createClient } from '../../src/client/with-recipes.ts';
-import { allReady, NodeProcess } from '../server/node-process.ts';
+import { type NodeProcess, serveProcess } from '../support/node-process.ts';
 import { freePorts } from '../support/ports.ts';
+import { allReady } from '../support/ready.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { checkOut } from './upgrades/releases.ts';
 
@@ -29,7 +30,7 @@ test('a queue cannot be paused while a member has release 0.3.0, even one that i
       'segment',
       '--stop-with-parent',
     ];
-    const node = new NodeProcess(id, `${addresses[3 + at]}`, flags, entry);
+    const node = serveProcess(id, `${addresses[3 + at]}`, flags, { entry });
     started.push(node);
     return node;
   };
@@ -58,6 +59,6 @@ test('a queue cannot be paused while a member has release 0.3.0, even one that i
     assert.doesNotMatch(started.map(({ stderr }) => stderr).join(''), /replica-stopped/);
   } finally {
     await client.close();
-    for (const node of started) if (!node.hasEnded) await node.end('SIGKILL');
+    for (const node of started) await node.end('SIGKILL');
   }
 });

@@ -10,10 +10,12 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { createClient } from '../../src/client/with-recipes.ts';
-import { allReady, assertKeys, entryFile, NodeProcess, writeKeys } from '../server/node-process.ts';
-import { runCommand } from '../support/command-line.ts';
+import { assertKeys, writeKeys } from '../server/support.ts';
+import { entryFile, runCommand } from '../support/command-line.ts';
+import { type NodeProcess, serveProcess } from '../support/node-process.ts';
 import { root } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
+import { allReady } from '../support/ready.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { onlyInSoak } from '../support/test-size.ts';
 import { until } from '../support/until.ts';
@@ -44,7 +46,7 @@ test('joins, removals and splits are refused while a node of a release without t
   const directory = await mkdtemp(path.join(tmpdir(), 'kommander-released-'));
   const started: NodeProcess[] = [];
   t.after(async () => {
-    for (const node of started) if (!node.hasEnded) await node.end('SIGKILL');
+    for (const node of started) await node.end('SIGKILL');
     await rm(directory, { recursive: true });
   });
   // The nodes of the first release cannot join or leave.
@@ -61,7 +63,7 @@ test('joins, removals and splits are refused while a node of a release without t
   function start(nodeId: string, flags: readonly string[], entry?: string): NodeProcess {
     const http = endpoints[4 + 'abcd'.indexOf(nodeId)] ?? '';
     const store = ['--data', path.join(directory, nodeId), '--wal', 'segment'];
-    const node = new NodeProcess(nodeId, http, [...flags, ...store], entry);
+    const node = serveProcess(nodeId, http, [...flags, ...store], { entry });
     started.push(node);
     return node;
   }
@@ -117,7 +119,7 @@ test('joins, removals and splits are refused while a node of a release without t
     ['a', entryFile],
     ['c', released],
   ] as const) {
-    for (const node of started) if (!node.hasEnded) await node.end('SIGKILL');
+    for (const node of started) await node.end('SIGKILL');
     const [data, backup] = [path.join(directory, name), path.join(directory, `backup-${name}`)];
     await rm(data, { recursive: true });
     const alone = ['--members', `${name}=${endpoints[0]}`];

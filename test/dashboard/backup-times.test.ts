@@ -15,7 +15,7 @@ import {
 } from '../../src/http/operators/backup-times.ts';
 import { listBackup } from '../../src/offline/index.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
-import { portCluster } from '../support/port-cluster.ts';
+import { portCluster } from '../support/real-nodes.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 import { machines } from './shop.ts';

@@ -11,9 +11,9 @@ import type { Browser, Locator, Page } from 'playwright-core';
 import { must } from '../../src/base/assert.ts';
 import { type ClusterOverview, restoreBackup } from '../../src/index.ts';
 import { durableEngines } from '../../src/wal/durable.ts';
-import { singleServer } from '../server/in-process.ts';
 import { openBrowser, skipWithoutBrowser } from '../support/browser.ts';
 import { freePorts } from '../support/ports.ts';
+import { singleServer } from '../support/real-nodes.ts';
 import { until } from '../support/until.ts';
 import {
   Cluster,

@@ -3,19 +3,14 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import path from 'node:path';
 import type { TestContext } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Locator, Page } from 'playwright-core';
 import { must } from '../../src/base/assert.ts';
-import { readServeOptions } from '../../src/server/options/serve.ts';
-import { openServer, type Server } from '../../src/server/serve/serve.ts';
-import { isReady } from '../server/support.ts';
+import type { Server } from '../../src/server/serve/serve.ts';
 import { root } from '../support/pages.ts';
-import { freePorts } from '../support/ports.ts';
-import { until } from '../support/until.ts';
+import { RealNodes, realNodes } from '../support/real-nodes.ts';
 
 export const tokens = {
   full: 'the-token-that-acts',
@@ -29,34 +24,25 @@ export const phone = { width: 400, height: 760 };
 export const pictureDirectory = process.env.DASHBOARD_PICTURES;
 
 export class Cluster {
-  readonly directory = mkdtempSync(path.join(tmpdir(), 'kommander-dashboard-'));
+  #nodes = new RealNodes();
   readonly #servers = new Map<string, Server>();
   #isClosed = false;
 
+  get directory(): string {
+    return this.#nodes.at('');
+  }
+
   /** Forms a cluster of a, b and c. */
   async form(): Promise<void> {
-    const ids = ['a', 'b', 'c'];
-    const members = (await freePorts(3)).map((port, at) => `${ids[at]}=127.0.0.1:${port}`).join();
-    await Promise.all(ids.map((id) => this.open(id, { members, partitions: '4' })));
-    for (const id of ids) await until('it is ready', () => isReady(this.url(id)));
+    this.#nodes = await realNodes(['a', 'b', 'c']);
+    await this.#nodes.form((id) => this.open(id, { partitions: '4' }));
   }
 
   async open(nodeId: string, flags: Readonly<Record<string, string>>): Promise<void> {
-    const data = path.join(this.directory, nodeId);
-    const options = readServeOptions({
-      flags: {
-        nodeId,
-        data,
-        wal: 'segment',
-        http: '127.0.0.1:0',
-        tickMs: '100',
-        zone: zones[nodeId] ?? 'east',
-        ...flags,
-      },
-      environment: {},
-    });
+    const [data, zone] = [this.#nodes.at(nodeId), zones[nodeId] ?? 'east'];
+    const all = { data, zone, wal: 'segment', tickMs: '100', ...flags };
     const httpToken = `${tokens.full}\n${tokens.readOnly} read-only\n${tokens.keys} read=*`;
-    this.#servers.set(nodeId, await openServer({ ...options, httpToken }, () => {}));
+    this.#servers.set(nodeId, await this.#nodes.serveFlags(nodeId, all, { httpToken }));
   }
 
   server(nodeId: string): Server {
@@ -64,7 +50,7 @@ export class Cluster {
   }
 
   url(nodeId = 'a'): string {
-    return `http://${this.server(nodeId).http}`;
+    return this.#nodes.url(nodeId);
   }
 
   async useKey(key: string): Promise<void> {
@@ -84,8 +70,7 @@ export class Cluster {
 
   async close(): Promise<void> {
     this.#isClosed = true;
-    await Promise.all([...this.#servers.values()].map((server) => server.close()));
-    rmSync(this.directory, { recursive: true });
+    await this.#nodes[Symbol.asyncDispose]();
   }
 }
 

@@ -9,7 +9,7 @@ import { rowLimits } from '../../src/dashboard/table-rows.ts';
 import { command, defineMachine } from '../../src/index.ts';
 import { sqlCalls, sqlDriver, sqlite } from '../../src/sqlite/index.ts';
 import { openBrowser, skipWithoutBrowser } from '../support/browser.ts';
-import { type PortCluster, portCluster, portTokens } from '../support/port-cluster.ts';
+import { portCluster, portTokens, type RealNodes } from '../support/real-nodes.ts';
 import { desktop, follow, phone, picture, press, shows, watchPage } from './fixtures.ts';
 import { markup } from './shop.ts';
 
@@ -45,7 +45,7 @@ const machines = {
 const notes = [null, 'NULL', markup, 2n ** 62n, 1.5, new Uint8Array([0, 255]), '😀'.repeat(1e5)];
 const accountCount = 20;
 
-let cluster: PortCluster;
+let cluster: RealNodes;
 let browser: Browser;
 let page: Page;
 

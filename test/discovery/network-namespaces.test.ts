@@ -4,7 +4,6 @@
 
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
@@ -12,6 +11,7 @@ import { must } from '../../src/base/assert.ts';
 import type { MulticastOptions } from '../../src/discovery/multicast.ts';
 import type { MulticastNodeOptions, MulticastNodeReport } from '../fixtures/multicast-node.ts';
 import { type Namespace, networkNamespaces } from '../support/network-namespaces.ts';
+import { NodeProcess } from '../support/node-process.ts';
 import { until } from '../support/until.ts';
 
 const fixture = fileURLToPath(new URL('../fixtures/multicast-node.ts', import.meta.url));
@@ -27,15 +27,8 @@ interface RunningNode {
 }
 
 function startNode(t: TestContext, machine: Namespace, options: MulticastNodeOptions): RunningNode {
-  const [command = '', ...before] = machine.command;
-  const rest = [...before, process.execPath, fixture, JSON.stringify(options)];
-  const child = spawn(command, rest, { stdio: ['ignore', 'inherit', 'inherit', 'ipc'] });
-  t.after(async () => {
-    if (child.exitCode !== null || child.signalCode !== null) return;
-    const exited = once(child, 'exit');
-    child.kill('SIGKILL');
-    await exited;
-  });
+  const command = [...machine.command, process.execPath];
+  const { child } = new NodeProcess([fixture, JSON.stringify(options)], { t, command, ipc: true });
   const node: RunningNode = {
     nodeId: options.nodeId,
     child,

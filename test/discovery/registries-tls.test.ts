@@ -4,14 +4,13 @@
 // Slow: it starts real registries.
 
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import type { RegistryNodeReport } from '../fixtures/registry-node.ts';
 import { testCertificates } from '../support/certificates.ts';
 import { consulServer } from '../support/consul-server.ts';
+import { NodeProcess } from '../support/node-process.ts';
 import { freePorts } from '../support/ports.ts';
 import {
   etcdTlsCommand,
@@ -68,15 +67,9 @@ function announce(
   { option, caFile }: { readonly option: string; readonly caFile: string | undefined },
 ): readonly RegistryNodeReport[] {
   const reports: RegistryNodeReport[] = [];
-  const child = spawn(process.execPath, [fixture, nodeId, option], {
-    env: { ...process.env, NODE_EXTRA_CA_CERTS: caFile },
-    stdio: ['ignore', 'inherit', 'inherit', 'ipc'],
-  });
+  const env = { NODE_EXTRA_CA_CERTS: caFile };
+  const { child } = new NodeProcess([fixture, nodeId, option], { t, env, ipc: true });
   child.on('message', (said: RegistryNodeReport) => reports.push(said));
-  t.after(async () => {
-    const exited = once(child, 'exit');
-    if (child.kill('SIGKILL')) await exited;
-  });
   return reports;
 }
 

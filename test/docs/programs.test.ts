@@ -6,7 +6,6 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { singleServer } from '../server/in-process.ts';
 import {
   fencesOf,
   filesBefore,
@@ -21,6 +20,7 @@ import {
   withFreePorts,
   writeInto,
 } from '../support/pages.ts';
+import { singleServer } from '../support/real-nodes.ts';
 import { anyWarning, expectWarnings } from '../support/warnings.ts';
 
 /** The number of fragments in a guide that are compiled only. */

@@ -5,16 +5,18 @@
 // Slow: it starts and restarts clusters of processes.
 
 import assert from 'node:assert/strict';
-import { type ChildProcess, execFile, spawn } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';
 import { connect } from 'node:net';
 import path from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
+import { must } from '../../src/base/assert.ts';
+import { environmentWith } from '../support/environment.ts';
+import { NodeProcess } from '../support/node-process.ts';
 import {
   complaintsOfCompiler,
-  endOf,
   fencesOf,
   fileOf,
   filesOf,
@@ -30,16 +32,10 @@ import { freePorts } from '../support/ports.ts';
 import { quickStart } from '../support/quick-start.ts';
 import { skipWithout } from '../support/registry-servers.ts';
 
-interface Terminal {
-  readonly child: ChildProcess;
-  readonly ended: Promise<number | null>;
-  readonly ready: Promise<void>;
-}
-
 interface Reader {
   readonly cwd: string;
   readonly env: NodeJS.ProcessEnv;
-  readonly terminals: Map<string, Terminal>;
+  readonly terminals: Map<string, NodeProcess>;
 }
 
 /** Those of the first page's `tsc --init`. */
@@ -69,9 +65,8 @@ test('a reader builds the wallet on three processes, edits it in place, undoes a
         /\b([78])10([1-4])\b/g,
         (_, kind: string, at: string) => `${ports[(Number(kind) - 7) * 4 + Number(at) - 1]}`,
       );
-    const others = Object.entries(process.env).filter(([name]) => !name.startsWith('KOMMANDER_'));
     const own = { KOMMANDER_URL: moved('127.0.0.1:7101'), NO_COLOR: '1' };
-    const env = { ...Object.fromEntries(others), ...own, NODE_TEST_CONTEXT: undefined };
+    const env = environmentWith(own);
     const reader: Reader = { cwd, env, terminals: new Map() };
     try {
       await writeInto(cwd, 'tsconfig.json', JSON.stringify({ compilerOptions }));
@@ -83,7 +78,7 @@ test('a reader builds the wallet on three processes, edits it in place, undoes a
       await Promise.all(ports.slice(0, 4).map(keepBusy));
       await interrupt(reader, [...reader.terminals.keys()]);
     } finally {
-      for (const { child } of reader.terminals.values()) child.kill('SIGKILL');
+      for (const node of reader.terminals.values()) await node.end('SIGKILL');
     }
   });
 });
@@ -117,10 +112,14 @@ async function type(reader: Reader, line: string): Promise<string> {
   const [, name] = / # in terminal (\w+)$/.exec(line) ?? [];
   if (name !== undefined) {
     assert.ok(!terminals.has(name), `terminal ${name} is free`);
-    terminals.set(name, openTerminal(reader, command));
+    terminals.set(
+      name,
+      new NodeProcess([`exec ${command}`], { command: ['bash', '-c'], cwd, env }),
+    );
     return '';
   }
-  await Promise.all([...terminals.values()].map(({ ready }) => ready));
+  for (const node of terminals.values())
+    await node.until('it is ready', () => /\bready\b/.test(node.stdout));
   const [, names] = /^# press Ctrl-C in terminals? (.*)$/.exec(line) ?? [];
   if (names !== undefined) {
     await interrupt(reader, names.split(/, | and /));
@@ -128,9 +127,7 @@ async function type(reader: Reader, line: string): Promise<string> {
   }
   const [, killed] = /^# kill the process in terminal (\w+)$/.exec(line) ?? [];
   if (killed !== undefined) {
-    const { child, ended } = terminals.get(killed) ?? assert.fail(`no terminal ${killed}`);
-    child.kill('SIGKILL');
-    await ended;
+    await must(terminals.get(killed), `terminal ${killed} is open`).end('SIGKILL');
     terminals.delete(killed);
     return '';
   }
@@ -143,26 +140,10 @@ async function type(reader: Reader, line: string): Promise<string> {
   return '';
 }
 
-function openTerminal({ cwd, env }: Reader, command: string): Terminal {
-  const child = spawn('bash', ['-c', `exec ${command}`], { cwd, env });
-  const ended = endOf(child);
-  let errors = '';
-  child.stderr.on('data', (piece) => {
-    errors += piece;
-  });
-  const ready = new Promise<void>((resolve, reject) => {
-    child.stdout.on('data', (piece) => /\bready\b/.test(`${piece}`) && resolve());
-    child.once('exit', () => reject(new Error(`${command} has ended:\n${errors}`)));
-  });
-  // The next line that waits for it reports the failure.
-  ready.catch(() => {});
-  return { child, ended, ready };
-}
-
 async function interrupt({ terminals }: Reader, names: readonly string[]): Promise<void> {
   const chosen = names.map((name) => terminals.get(name) ?? assert.fail(`no terminal ${name}`));
   for (const { child } of chosen) child.kill('SIGINT');
-  for (const { ended } of chosen) assert.equal(await ended, 0);
+  for (const node of chosen) assert.equal(await node.exited, 0, node.stderr);
   for (const name of names) terminals.delete(name);
 }
 

@@ -12,7 +12,6 @@ import {
   type Blog,
   beginVisits,
   blogIn,
-  isReady,
   type NodeId,
   nodeIds,
   untilSwitched,
@@ -21,6 +20,7 @@ import {
 } from '../support/blog.ts';
 import { inDirectory } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
+import { isReady } from '../support/ready.ts';
 import { stepsOf } from '../support/steps.ts';
 import { until } from '../support/until.ts';
 

@@ -3,15 +3,14 @@
 // Slow: it starts and restarts three processes.
 
 import assert from 'node:assert/strict';
-import { type ChildProcess, spawn } from 'node:child_process';
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
 import { test } from 'node:test';
 import type { NodeStatus } from '../../src/index.ts';
-import { endOf, inDirectory, read, withFreePorts } from '../support/pages.ts';
+import { NodeProcess } from '../support/node-process.ts';
+import { inDirectory, read, withFreePorts } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
-import { quickStart } from '../support/quick-start.ts';
 import { until } from '../support/until.ts';
 
 const nodeIds = ['a', 'b', 'c'];
@@ -34,27 +33,19 @@ async function inTheatre(directory: string, body: (theatre: Theatre) => Promise<
   const text = await withFreePorts(read('examples/booking.ts'));
   await writeFile(path.join(directory, 'booking.ts'), text);
   const ports = await freePorts(nodeIds.length);
-  const children = new Map<string, ChildProcess>();
+  await using started = new AsyncDisposableStack();
+  const nodes = new Map<string, NodeProcess>();
   const theatre: Theatre = {
     printed: [],
     async start(nodeId, version) {
       const port = `${ports[nodeIds.indexOf(nodeId)]}`;
-      const child = spawn(
-        process.execPath,
-        [quickStart, 'booking.ts', nodeId, port, `${version}`],
-        {
-          cwd: directory,
-          stdio: ['ignore', 'pipe', 'ignore'],
-        },
-      );
-      children.set(nodeId, child);
-      createInterface(child.stdout).on('line', (line) => theatre.printed.push(line));
-      await until(() => theatre.post(nodeId, 'status').then(Boolean, () => false), 50);
+      const node = new NodeProcess(['booking.ts', nodeId, port, `${version}`], { cwd: directory });
+      nodes.set(nodeId, started.use(node));
+      createInterface(node.child.stdout).on('line', (line) => theatre.printed.push(line));
+      await node.until('it answers', () => theatre.post(nodeId, 'status').catch(() => false), 50);
     },
     async stop(nodeId, signal) {
-      const child = children.get(nodeId);
-      children.delete(nodeId);
-      if (child?.kill(signal)) await endOf(child);
+      await nodes.get(nodeId)?.end(signal);
     },
     async post(nodeId, route, input = {}) {
       const url = `http://127.0.0.1:${ports[nodeIds.indexOf(nodeId)]}/${route}`;
@@ -62,11 +53,7 @@ async function inTheatre(directory: string, body: (theatre: Theatre) => Promise<
       return { status: answer.status, body: JSON.parse((await answer.text()) || 'null') };
     },
   };
-  try {
-    await body(theatre);
-  } finally {
-    await Promise.all(nodeIds.map((nodeId) => theatre.stop(nodeId, 'SIGKILL')));
-  }
+  await body(theatre);
 }
 
 async function play({ start, stop, post, printed }: Theatre): Promise<void> {

@@ -3,7 +3,6 @@
 // Slow: it drives a browser.
 
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { test } from 'node:test';
@@ -11,9 +10,10 @@ import { context } from 'esbuild';
 import type { Page } from 'playwright-core';
 import type { PartitionsJson } from '../../src/http/operators/json/partitions.ts';
 import { openBrowser, skipWithoutBrowser } from '../support/browser.ts';
-import { endOf, inDirectory, read, root, withFreePorts } from '../support/pages.ts';
+import { serveProcess } from '../support/node-process.ts';
+import { inDirectory, read, root, withFreePorts } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
-import { quickStart } from '../support/quick-start.ts';
+import { allReady } from '../support/ready.ts';
 import { until } from '../support/until.ts';
 
 const seat = (page: Page, name: string) => page.getByRole('button', { name });
@@ -35,14 +35,9 @@ test('two pages show the same seats through a killed leader', { skip: skipWithou
     const origin = `http://127.0.0.1:${port}`;
     const members = ports.map((each, at) => `${at}=127.0.0.1:${each}`).join();
     const nodes = urls.map((url, at) => {
-      const command = [quickStart, path.join(root, 'dist/server/main.js'), 'serve', 'theatre.ts'];
-      const flags = `--node-id ${at} --data data/${at} --http ${new URL(url).host} --members ${members} --http-origins ${origin}`;
-      const child = spawn(process.execPath, [...command, ...flags.split(' ')], {
-        cwd: directory,
-        stdio: 'ignore',
-      });
-      cleanUp.defer(async () => void (child.kill('SIGKILL') && (await endOf(child))));
-      return child;
+      const flags = `theatre.ts --data data/${at} --members ${members} --http-origins ${origin}`;
+      const setting = { cwd: directory, entry: path.join(root, 'dist/server/main.js') };
+      return cleanUp.use(serveProcess(`${at}`, new URL(url).host, flags.split(' '), setting));
     });
     const bundling = { entryPoints: ['page.js'], outfile: 'bundle.js', absWorkingDir: directory };
     const site = await context({ ...bundling, bundle: true, format: 'esm', logLevel: 'error' });
@@ -50,7 +45,7 @@ test('two pages show the same seats through a killed leader', { skip: skipWithou
     await site.serve({ host: '127.0.0.1', port, servedir: directory });
     const browser = await openBrowser();
     cleanUp.defer(() => browser.close());
-    for (const url of urls) await untilOk(`${url}/readyz`);
+    await allReady(nodes);
 
     // Every page follows the first node at first, so that one shall lead and die.
     await untilOk(`${urls[0]}/v1/services/theatre/taken`, { method: 'POST', body: '"hamlet"' });
@@ -76,7 +71,7 @@ test('two pages show the same seats through a killed leader', { skip: skipWithou
     assert.equal(await seat(bob, 'B3').isDisabled(), true);
     assert.equal(await seat(bob, 'B3').getAttribute('title'), 'Ada');
 
-    nodes[0]?.kill('SIGKILL');
+    await nodes[0]?.end('SIGKILL');
     await seat(bob, 'C5').click();
     await seat(bob, 'C6').click();
     for (const page of [ada, bob]) await showsFree(page, 37);

@@ -3,7 +3,6 @@
 // Slow: it starts and restarts three processes.
 
 import assert from 'node:assert/strict';
-import { type ChildProcess, spawn } from 'node:child_process';
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { createInterface } from 'node:readline';
@@ -13,19 +12,17 @@ import { createClient } from '../../src/client/with-recipes.ts';
 import type { ClusterOverview } from '../../src/index.ts';
 import { openWorkflows } from '../../src/workflows/index.ts';
 import { runCommand } from '../support/command-line.ts';
-import { endOf, inDirectory, read, withFreePorts } from '../support/pages.ts';
+import { NodeProcess } from '../support/node-process.ts';
+import { inDirectory, read, withFreePorts } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
-import { quickStart } from '../support/quick-start.ts';
 import { until } from '../support/until.ts';
 
 const nodeIds = ['a', 'b', 'c'];
 const accounts = ['ada', 'bob', 'eve', 'joe'];
 
-async function play(
-  t: TestContext,
-  directory: string,
-  children: Map<string, ChildProcess>,
-): Promise<void> {
+async function play(t: TestContext, directory: string): Promise<void> {
+  await using started = new AsyncDisposableStack();
+  const nodes = new Map<string, NodeProcess>();
   await writeFile(
     path.join(directory, 'wallet.ts'),
     await withFreePorts(read('examples/wallet.ts')),
@@ -39,33 +36,19 @@ async function play(
   const overview = async (nodeId: string): Promise<ClusterOverview> =>
     (await (await fetch(`${urls[nodeIds.indexOf(nodeId)]}/v1/cluster`)).json()) as ClusterOverview;
   async function start(nodeId: string, version: number): Promise<void> {
-    const words = [
-      quickStart,
-      'wallet.ts',
-      nodeId,
-      `${ports[nodeIds.indexOf(nodeId)]}`,
-      `${version}`,
-    ];
-    const child = spawn(process.execPath, words, {
-      cwd: directory,
-      stdio: ['ignore', 'pipe', 'ignore'],
-    });
-    children.set(nodeId, child);
+    const words = ['wallet.ts', nodeId, `${ports[nodeIds.indexOf(nodeId)]}`, `${version}`];
+    const node = started.use(new NodeProcess(words, { t, cwd: directory }));
+    const { child } = node;
+    nodes.set(nodeId, node);
     createInterface(child.stdout).on('line', (line) => {
       printed.push(line.split(' '));
       if (line.includes('book lost') && linesOf('book', 'lost').length === 1) child.kill('SIGKILL');
     });
-    await until(
-      () =>
-        overview(nodeId).then(
-          ({ services }) => services?.length === 3,
-          () => false,
-        ),
-      100,
-    );
+    const isServing = async () => (await overview(nodeId)).services?.length === 3;
+    await node.until('it has its services', () => isServing().catch(() => false), 100);
   }
   async function stop(nodeId: string, signal: NodeJS.Signals): Promise<void> {
-    if (children.get(nodeId)?.kill(signal)) await endOf(children.get(nodeId));
+    await nodes.get(nodeId)?.end(signal);
   }
 
   await Promise.all(nodeIds.map((nodeId) => start(nodeId, 1)));
@@ -134,12 +117,5 @@ test('the wallet example counts every cent once through killed processes, splits
   timeout: 240_000,
 }, async (t) => {
   assert.ok(read('examples/wallet.ts').split('\n').length < 150);
-  const children = new Map<string, ChildProcess>();
-  await inDirectory(async (directory) => {
-    try {
-      await play(t, directory, children);
-    } finally {
-      for (const child of children.values()) if (child.kill('SIGKILL')) await endOf(child);
-    }
-  });
+  await inDirectory((directory) => play(t, directory));
 });

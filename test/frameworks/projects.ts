@@ -8,8 +8,8 @@ import path from 'node:path';
 import process from 'node:process';
 import type { TestContext } from 'node:test';
 import { promisify } from 'node:util';
-import { isReady } from '../server/support.ts';
 import { root } from '../support/pages.ts';
+import { allReady } from '../support/ready.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until, waitMsMax } from '../support/until.ts';
 
@@ -65,7 +65,7 @@ export function serve(
 }
 
 export async function untilReady({ url }: Server): Promise<void> {
-  await until(`${url} is ready`, () => isReady(`${url}/kommander`), 200);
+  await allReady([{ url: `${url}/kommander` }]);
 }
 
 export function edit(file: string, from: string, to: string): void {

@@ -31,9 +31,9 @@ import { runKey } from '../../src/wal/rocksdb/keys.ts';
 import { segmentNumberOf } from '../../src/wal/segment/names.ts';
 import { StreamKind, tryReadRecord } from '../../src/wal/segment/record.ts';
 import { fakeService, openFakeApi } from '../server/fake-node.ts';
-import { isReady } from '../server/support.ts';
 import { imitatesWindows, likeWindows } from '../support/like-windows.ts';
 import { pretending } from '../support/other-platform.ts';
+import { isReady } from '../support/ready.ts';
 import { flipBlob, tamper as tamperRows } from '../support/sqlite-files.ts';
 import { serving, standIn } from '../support/stand-in-peer.ts';
 import {

@@ -1,13 +1,9 @@
 // Three key-value servers in this process, with real ports and stores, for the tests of repairs.
 
 import assert from 'node:assert/strict';
-import { mkdtemp, rm } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import { openServer, type Server } from '../../src/server/serve/serve.ts';
-import { isReady, serveOptions, statusOf } from '../server/support.ts';
-import { freePorts } from '../support/ports.ts';
+import { statusOf } from '../server/support.ts';
+import { realNodes } from '../support/real-nodes.ts';
 import { until } from '../support/until.ts';
 
 const nodeIds = ['a', 'b', 'c'] as const;
@@ -16,7 +12,7 @@ type NodeName = (typeof nodeIds)[number];
 interface Cluster {
   readonly path: (nodeId: NodeName) => string;
   readonly url: (nodeId: NodeName) => string;
-  open(nodeId: NodeName): Promise<void>;
+  open(nodeId: NodeName): Promise<unknown>;
   close(nodeId: NodeName): Promise<void>;
   /** Writes keys `prefix-0 …` and waits until all running nodes have applied them. */
   write(prefix: string, count: number): Promise<void>;
@@ -30,17 +26,11 @@ export async function openCluster(
   partitions = 2,
   wal: 'rocksdb' | 'segment' | 'sqlite' = 'rocksdb',
 ): Promise<Cluster> {
-  const directory = await mkdtemp(join(tmpdir(), 'kommander-repair-'));
-  const ports = await freePorts(nodeIds.length);
-  const members = Object.fromEntries(nodeIds.map((id, at) => [id, `127.0.0.1:${ports[at]}`]));
-  const servers = new Map<NodeName, Server>();
-  t.after(async () => {
-    await Promise.all([...servers.values()].map((server) => server.close()));
-    await rm(directory, { recursive: true, force: true });
-  });
-  const path = (nodeId: NodeName): string => join(directory, nodeId);
-  const url = (nodeId: NodeName): string => `http://${servers.get(nodeId)?.http}`;
-  const running = (): NodeName[] => [...servers.keys()];
+  const nodes = await realNodes(nodeIds, t);
+  const path = (nodeId: NodeName): string => nodes.at(nodeId);
+  const url = (nodeId: NodeName): string => nodes.url(nodeId);
+  const running = () => nodes.openIds as NodeName[];
+  const open = (id: string) => nodes.serve(id, { wal, data: nodes.at(id), partitions });
 
   async function positions(nodeId: NodeName): Promise<string> {
     const status = await statusOf(url(nodeId));
@@ -59,18 +49,8 @@ export async function openCluster(
   const cluster: Cluster = {
     path,
     url,
-    async open(nodeId) {
-      const options = serveOptions(nodeId, members, {
-        wal,
-        data: path(nodeId),
-        partitions,
-      });
-      servers.set(nodeId, await openServer(options, () => {}));
-    },
-    async close(nodeId) {
-      await servers.get(nodeId)?.close();
-      servers.delete(nodeId);
-    },
+    open,
+    close: (nodeId) => nodes.close(nodeId),
     async write(prefix, count) {
       for (let at = 0; at < count; at++) {
         const [node = 'a'] = running();
@@ -112,7 +92,6 @@ export async function openCluster(
       return values;
     },
   };
-  await Promise.all(nodeIds.map((nodeId) => cluster.open(nodeId)));
-  for (const nodeId of nodeIds) await until('it is ready', () => isReady(url(nodeId)));
+  await nodes.form(open);
   return cluster;
 }

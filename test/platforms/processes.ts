@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
 import { closeSync, mkdtempSync, openSync, readFileSync } from 'node:fs';
 import path from 'node:path';
-import process from 'node:process';
+import { environmentWith } from '../support/environment.ts';
 import { endOf } from '../support/pages.ts';
 import { type Condition, until } from '../support/until.ts';
 import type { Platform } from './emulators.ts';
@@ -23,11 +23,9 @@ export interface Started {
 export function start(cwd: string, { words, env }: Platform, line: string): Started {
   const folder = mkdtempSync(path.join(cwd, 'output-'));
   const files = ['stdout', 'stderr'].map((name) => openSync(path.join(folder, name), 'w'));
-  // The developer's own variables and profiles may name a real cluster.
-  const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('KOMMANDER_'));
   const child = spawn(words[0], [...words.slice(1), ...line.split(' ')], {
     cwd,
-    env: { ...Object.fromEntries(inherited), XDG_CONFIG_HOME: cwd, ...env },
+    env: environmentWith({ XDG_CONFIG_HOME: cwd, ...env }),
     stdio: ['ignore', ...files],
   });
   for (const file of files) closeSync(file);

@@ -3,10 +3,11 @@
 
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { isReady, statusOf } from '../server/support.ts';
+import { statusOf } from '../server/support.ts';
 import { readmeExamples } from '../support/packed-package.ts';
 import { writeInto } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
+import { isReady } from '../support/ready.ts';
 import { native, type Platform } from './emulators.ts';
 import {
   hasEnded,

@@ -6,7 +6,7 @@ import { readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { must } from '../../src/base/assert.ts';
-import { NodeProcess } from '../server/node-process.ts';
+import { type NodeProcess, serveProcess } from '../support/node-process.ts';
 import { letGo, makeVolume, mount, unmount, type Volume } from './volumes.ts';
 
 /** The built command line: it starts in half the time of the sources. */
@@ -68,7 +68,7 @@ export class Machine {
       'election-ticks': 10,
     };
     const flags = Object.entries(settings).flatMap(([name, value]) => [`--${name}`, `${value}`]);
-    return new NodeProcess(nodeId, http, [...flags, '--stop-with-parent'], entryFile);
+    return serveProcess(nodeId, http, [...flags, '--stop-with-parent'], { entry: entryFile });
   }
 
   /** Whether it has restored what was on its disk since it was last started. */

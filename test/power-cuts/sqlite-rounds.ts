@@ -1,7 +1,7 @@
 // Power cuts of a cluster whose service keeps its state in SQLite. Each writer counts its writes,
 // and repeats one under its idempotency key until it has the answer, which must be its own count.
 
-import { type ChildProcess, fork } from 'node:child_process';
+import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import process from 'node:process';
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Random, seededRandom } from '../../src/base/random.ts';
+import { NodeProcess } from '../support/node-process.ts';
 import { freePorts } from '../support/ports.ts';
 import { leaveSyncsOut } from './machine.ts';
 import type { Call } from './sqlite-node.ts';
@@ -30,7 +31,6 @@ interface Seat {
   readonly volume: Volume;
   child?: ChildProcess;
   readonly calls: Map<number, (answer: Answer) => void>;
-  errorText: string;
 }
 
 interface Run extends Options {
@@ -57,7 +57,6 @@ export async function isStateProof(
       nodeId,
       volume: makeVolume(directory, nodeId),
       calls: new Map(),
-      errorText: '',
     }),
   );
   const members = JSON.stringify(
@@ -154,18 +153,17 @@ function call(run: Run, { child, calls }: Seat, given: Call): Promise<Answer> {
 
 function start(run: Run, seat: Seat): Seat {
   const given = [seat.nodeId, join(seat.volume.path, 'data'), run.members];
-  const child = fork(join(import.meta.dirname, 'sqlite-node.ts'), given, { silent: true });
+  const program = join(import.meta.dirname, 'sqlite-node.ts');
+  const node = new NodeProcess([program, ...given], { ipc: true });
+  const { child } = node;
   seat.child = child;
   if (run.withoutSync) leaveSyncsOut(child.pid);
-  child.stderr?.on('data', (piece) => {
-    seat.errorText = `${seat.errorText}${piece}`.slice(-3_000);
-  });
   child.on('message', ([id, answer]: [number, Answer]) => {
     seat.calls.get(id)?.(answer);
     seat.calls.delete(id);
   });
   child.on('exit', () => {
-    run.problems.push(`${seat.nodeId} has ended: ${seat.errorText}`);
+    run.problems.push(`${seat.nodeId} has ended: ${node.stderr.slice(-3_000)}`);
     void kill(seat);
   });
   return seat;

@@ -3,47 +3,38 @@
 // Slow: it waits for real seconds.
 
 import assert from 'node:assert/strict';
-import { fork } from 'node:child_process';
-import { once } from 'node:events';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { openNode } from '../../src/index.ts';
 import {
   openRecipes,
   type RunningJob,
   recipeMachine,
   type ScheduleRun,
 } from '../../src/recipes/index.ts';
-import { freePorts } from '../support/ports.ts';
-import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { NodeProcess } from '../support/node-process.ts';
+import { allReady } from '../support/ready.ts';
+import { realNodes } from '../support/real-nodes.ts';
 import { until } from '../support/until.ts';
 
 test('the run and the jobs of a killed leader are repeated, and it loses its lock and its entry', async (t) => {
-  const directory = temporaryDirectory(t);
-  const ports = await freePorts(3);
-  const members = Object.fromEntries(
-    ['a', 'b', 'c'].map((id, at) => [id, `127.0.0.1:${ports[at]}`]),
-  );
-  const optionsOf = (nodeId: string) => ({ nodeId, members, data: join(directory, nodeId) });
-  const program = new URL('../fixtures/scheduling-node.ts', import.meta.url);
-  const leader = fork(program, [JSON.stringify(optionsOf('a'))], { execArgv: [] });
-  t.after(() => leader.kill('SIGKILL'));
-  const hanging = once(leader, 'message') as Promise<[ScheduleRun]>;
-  const open = (id: string) =>
-    openNode({ ...optionsOf(id), stateMachine: recipeMachine, logger() {} });
-  const nodes = await Promise.all([open('b'), open('c')]);
-  await using b = nodes[0];
-  await using c = nodes[1];
+  await using nodes = await realNodes(['a', 'b', 'c']);
+  const options = JSON.stringify({ nodeId: 'a', members: nodes.members, data: nodes.at('a') });
+  const program = join(import.meta.dirname, '../fixtures/scheduling-node.ts');
+  await using leader = new NodeProcess([program, options], { t, ipc: true });
+  const hanging = leader.message<ScheduleRun>();
+  const open = (id: string) => nodes.open(id, { stateMachine: recipeMachine });
+  const [b, c] = await Promise.all([open('b'), open('c')]);
+  await allReady([{ node: b }, { node: c }]);
   await using onB = openRecipes(b);
   await using onC = openRecipes(c);
   await onB.map('services').keepAlive('b', 'here', { ttlMs: 60_000 });
 
-  const [first] = await hanging;
+  const first = await hanging;
   const runs: Pick<ScheduleRun, 'dueMs' | 'attempt' | 'token'>[] = [];
   for (const recipes of [onB, onC])
     recipes.schedule('tick', '* * * * * *', (run) => runs.push(run));
   const holder = await onB.lock('door').holder();
-  leader.kill('SIGKILL');
+  leader.child.kill('SIGKILL');
   const jobs: RunningJob<number>[] = [];
   for (const recipes of [onB, onC])
     recipes.queue<number>('jobs').work((job) => jobs.push(job), { concurrency: 8, onError() {} });

@@ -2,38 +2,24 @@
 // Slow: none of its cases is quick.
 
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { mkdtempDisposable } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import process from 'node:process';
 import { test } from 'node:test';
 import { runCommand } from '../support/command-line.ts';
-import { quickStart } from '../support/quick-start.ts';
+import { NodeProcess } from '../support/node-process.ts';
 import { sized } from '../support/test-size.ts';
 
 const program = join(import.meta.dirname, '../fixtures/stuck-node.ts');
 
 /** Runs the service to its end, or kills it after `whileStuck`. @returns its output */
 async function run(args: readonly string[], whileStuck?: () => Promise<void>): Promise<string> {
-  const child = spawn(process.execPath, [quickStart, program, ...args], {
-    stdio: ['ignore', 'pipe', 'inherit'],
-  });
-  const closed = once(child, 'close');
-  let output = '';
-  try {
-    for await (const piece of child.stdout) {
-      output += piece;
-      if (args[1] === 'overflow' || !output.includes('stuck\n')) continue;
-      await whileStuck?.();
-      break;
-    }
-  } finally {
-    child.kill('SIGKILL');
-    await closed;
-  }
-  return output;
+  await using node = new NodeProcess([program, ...args]);
+  const isStuck = () => args[1] !== 'overflow' && node.stdout.includes('stuck\n');
+  await node.until('it ends or is stuck', () => node.hasEnded || isStuck());
+  if (isStuck()) await whileStuck?.();
+  else await node.exited;
+  return node.stdout;
 }
 
 for (const [fault, thread] of [

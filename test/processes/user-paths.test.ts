@@ -3,17 +3,14 @@
 // `../compatibility/released-data.test.ts`.
 
 import assert from 'node:assert/strict';
-import { type ChildProcess, fork } from 'node:child_process';
-import { once } from 'node:events';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { createClient } from '../../src/client/with-recipes.ts';
 import type { Call } from '../power-cuts/sqlite-node.ts';
-import { openProcesses } from '../server/node-process.ts';
 import { statusOf } from '../server/support.ts';
 import { startCommand } from '../support/command-line.ts';
-import { freePorts } from '../support/ports.ts';
-import { quickStart } from '../support/quick-start.ts';
+import { NodeProcess, openProcesses } from '../support/node-process.ts';
+import { freeMembers } from '../support/ports.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 test('three servers whose leader is killed', async (t) => {
@@ -53,32 +50,22 @@ test('three servers whose leader is killed', async (t) => {
 });
 
 test('a service in SQLite has its rows and its receipts after a kill', async (t) => {
-  let child: ChildProcess | undefined;
-  async function kill(): Promise<void> {
-    if (child?.kill('SIGKILL')) await once(child, 'exit');
-  }
-  t.after(kill);
-  const [port] = await freePorts(1);
-  const given = ['a', temporaryDirectory(t), JSON.stringify({ a: `127.0.0.1:${port}` })];
-  const start = (): ChildProcess =>
-    fork(join(import.meta.dirname, '../power-cuts/sqlite-node.ts'), given, {
-      execArgv: [quickStart],
-    });
-
-  child = start();
-  for (const sequence of [1, 2, 3]) assert.equal(await countAt(child, sequence), sequence);
-  await kill();
-  child = start();
-  assert.equal(await countAt(child, 2), 2);
-  assert.equal(await countAt(child, 4), 4);
+  const given = ['a', temporaryDirectory(t), JSON.stringify(await freeMembers(['a']))];
+  const program = join(import.meta.dirname, '../power-cuts/sqlite-node.ts');
+  const node = new NodeProcess([program, ...given], { t, ipc: true });
+  for (const sequence of [1, 2, 3]) assert.equal(await countAt(node, sequence), sequence);
+  await node.end('SIGKILL');
+  node.restart();
+  assert.equal(await countAt(node, 2), 2);
+  assert.equal(await countAt(node, 4), 4);
 });
 
 /** Repeats a write under its idempotency key while it fails: that node's time limit is short. */
-async function countAt(child: ChildProcess, sequence: number): Promise<unknown> {
+async function countAt(node: NodeProcess, sequence: number): Promise<unknown> {
   const call: Call = { kind: 'write', write: { writer: 'w', sequence, bytes: 16 } };
   for (let attempt = 1; ; attempt++) {
-    child.send([attempt, call]);
-    const [[, answer]] = (await once(child, 'message')) as [[number, Record<string, unknown>]];
+    node.child.send([attempt, call]);
+    const [, answer] = await node.message<[number, Record<string, unknown>]>();
     if (answer.error === undefined) return answer.result;
     assert.ok(attempt < 20, JSON.stringify(answer));
   }

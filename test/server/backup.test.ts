@@ -14,10 +14,11 @@ import type { WalName } from '../../src/server/options/serve-table.ts';
 import { openServer, type Server } from '../../src/server/serve/serve.ts';
 import { runCommand, startCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
+import { allReady, isReady } from '../support/ready.ts';
 import { sized } from '../support/test-size.ts';
 import { until } from '../support/until.ts';
 import { type FakeService, fakeError, fakeService, openFakeApi } from './fake-node.ts';
-import { isReady, serveOptions } from './support.ts';
+import { serveOptions } from './support.ts';
 
 async function openFake(
   t: TestContext,
@@ -181,7 +182,7 @@ async function start(places: readonly Place[]): Promise<readonly Server[]> {
   });
   const servers = await Promise.all(opening);
   for (const server of servers) open.add(server);
-  for (const { url } of places) await until(`${url} is ready`, () => isReady(url));
+  await allReady(servers);
   return servers;
 }
 

@@ -9,10 +9,8 @@ import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import { entryFile, type Outcome, runCommand } from '../support/command-line.ts';
-import { freePorts } from '../support/ports.ts';
+import { realNodes } from '../support/real-nodes.ts';
 import { until } from '../support/until.ts';
-import { type ServerPlace, ServersInProcess } from './in-process.ts';
-import { isReady } from './support.ts';
 
 /** What a command prints, without the spaces that align it. */
 function lines({ code, stdout, stderr }: Outcome): string[] {
@@ -25,13 +23,9 @@ const columns = 'partition | step | voters then | learners then';
 test('the members of all partitions are changed and shown by commands (slow)', {
   timeout: 60_000,
 }, async () => {
-  await using servers = new ServersInProcess();
-  const ports = await freePorts(3);
-  const members = ports.map((port, at) => `${'abc'[at]}=127.0.0.1:${port}`).join(',');
-  const options = { members, partitions: '2', wal: 'memory', http: '127.0.0.1:0' };
-  const places: ServerPlace[] = [];
-  for (const nodeId of ['a', 'b', 'c']) places.push(await servers.open(nodeId, options));
-  for (const { url } of places) await until('it is ready', () => isReady(url));
+  await using servers = await realNodes(['a', 'b', 'c']);
+  const flags = { partitions: '2', wal: 'memory' };
+  const places = await servers.form((id) => servers.serveFlags(id, flags));
   const on = (at: number) => (words: string) =>
     runCommand(['members', ...words.split(' '), '--http', places[at]?.url ?? '']);
   const [onA, onC] = [on(0), on(2)];

@@ -5,10 +5,10 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { ObservedEvent } from '../../src/ports/observer.ts';
 import type { ServeOptions } from '../../src/server/options/serve.ts';
-import { openServer, type Server } from '../../src/server/serve/serve.ts';
-import { freePorts } from '../support/ports.ts';
+import type { Server } from '../../src/server/serve/serve.ts';
+import { realNodes } from '../support/real-nodes.ts';
 import { until } from '../support/until.ts';
-import { isReady, serveOptions, statusOf } from './support.ts';
+import { statusOf } from './support.ts';
 
 const nodeIds = ['a', 'b', 'c'];
 
@@ -19,17 +19,10 @@ interface Cluster {
 }
 
 async function openCluster(t: TestContext, changes: Partial<ServeOptions> = {}): Promise<Cluster> {
-  const ports = await freePorts(nodeIds.length);
-  const members = Object.fromEntries(nodeIds.map((id, at) => [id, `127.0.0.1:${ports[at]}`]));
+  const nodes = await realNodes(nodeIds, t);
   const events: ObservedEvent[] = [];
-  const observer = (event: ObservedEvent): void => void events.push(event);
-  const servers = await Promise.all(
-    nodeIds.map((id) => openServer(serveOptions(id, members, changes), observer)),
-  );
-  t.after(() => Promise.all(servers.map((server) => server.close())));
-  const urls = servers.map(({ http }) => `http://${http}`);
-  for (const url of urls) await until(`${url} is ready`, () => isReady(url));
-  return { servers, urls, events };
+  const servers = await nodes.form((id) => nodes.serve(id, changes, (event) => events.push(event)));
+  return { servers, urls: servers.map(({ url }) => url), events };
 }
 
 function urlAt(cluster: Cluster, at: number): string {
@@ -162,10 +155,7 @@ test('the largest value goes through consensus and comes back (slow)', async (t)
 });
 
 test('a server tells clients for how long it keeps their idle connections, as its options say', async (t) => {
-  const [port] = await freePorts(1);
-  const options = serveOptions('a', { a: `127.0.0.1:${port}` }, { httpKeepAliveMs: 900_000 });
-  const server = await openServer(options, () => {});
-  t.after(() => server.close());
+  const server = await (await realNodes(['a'], t)).serve('a', { httpKeepAliveMs: 900_000 });
   const answer = await fetch(`http://${server.http}/healthz`);
   assert.equal(answer.headers.get('keep-alive'), 'timeout=900');
 });

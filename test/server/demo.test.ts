@@ -4,8 +4,6 @@
 // Slow: each demo is a cluster of processes under load.
 
 import assert from 'node:assert/strict';
-import { type ChildProcess, spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -14,7 +12,7 @@ import { fileURLToPath } from 'node:url';
 import { isKommanderError } from '../../src/base/errors.ts';
 import { loopbackMulticast } from '../../src/cli/demo/multicast-check.ts';
 import { jsonLines } from '../cli/support.ts';
-import { quickStart } from '../support/quick-start.ts';
+import { NodeProcess } from '../support/node-process.ts';
 import { onlyInSoak, sized } from '../support/test-size.ts';
 import { until } from '../support/until.ts';
 import { expectWarnings } from '../support/warnings.ts';
@@ -22,12 +20,7 @@ import { expectWarnings } from '../support/warnings.ts';
 const entryFile = fileURLToPath(new URL('../../src/server/main.ts', import.meta.url));
 const lyingFile = fileURLToPath(new URL('./demo-lying-server.ts', import.meta.url));
 
-interface Demo {
-  readonly child: ChildProcess;
-  readonly data: string;
-  stdout: string;
-  stderr: string;
-}
+type Demo = NodeProcess & { readonly data: string };
 
 function startDemo(t: TestContext, ...flags: string[]): Demo {
   const data = mkdtempSync(join(tmpdir(), 'kommander-demo-'));
@@ -35,26 +28,9 @@ function startDemo(t: TestContext, ...flags: string[]): Demo {
 }
 
 function start(t: TestContext, data: string, parameters: readonly string[]): Demo {
-  const child = spawn(process.execPath, [quickStart, ...parameters], {
-    stdio: ['ignore', 'pipe', 'pipe'],
-  });
-  const demo: Demo = { child, data, stdout: '', stderr: '' };
-  child.stdout?.on('data', (text) => {
-    demo.stdout += text;
-  });
-  child.stderr?.on('data', (text) => {
-    demo.stderr += text;
-  });
-  t.after(() => {
-    if (child.exitCode === null) child.kill('SIGKILL');
-    rmSync(data, { recursive: true, force: true, maxRetries: 20, retryDelay: 250 });
-  });
-  return demo;
-}
-
-async function exitCode(demo: Demo): Promise<number | null> {
-  const [code] = (await once(demo.child, 'close')) as [number | null];
-  return code;
+  const demo = new NodeProcess(parameters, { t });
+  t.after(() => rmSync(data, { recursive: true, force: true, maxRetries: 20, retryDelay: 250 }));
+  return Object.assign(demo, { data });
 }
 
 /** One client that pauses between its writes: the machine has other tests to run. */
@@ -69,7 +45,7 @@ const killing = [
 
 /** What a demo says that has killed a leader and has lost nothing. */
 async function summaryAfterKill(demo: Demo): Promise<Readonly<Record<string, number>>> {
-  assert.equal(await exitCode(demo), 0, demo.stderr);
+  assert.equal(await demo.exited, 0, demo.stderr);
   const summary = JSON.parse(demo.stdout) as Record<string, number>;
   assert.equal(summary.lost, 0);
   assert.ok((summary.acknowledged ?? 0) > 0);
@@ -139,7 +115,7 @@ test('the secret of an endless demo changes while its nodes run; Ctrl-C ends it 
   assert.match(demo.stdout, /curl -X PUT http:\/\/127\.0\.0\.1:\d+\/v1\/kv\/greeting -d hello/);
   const url = /curl -X PUT (\S+)\/v1/.exec(demo.stdout)?.[1] ?? '';
   demo.child.kill('SIGINT');
-  assert.equal(await exitCode(demo), 0, demo.stderr);
+  assert.equal(await demo.exited, 0, demo.stderr);
   assert.match(demo.stdout, /^ {2}lost +0$/m);
   await assert.rejects(fetch(`${url}/healthz`), TypeError);
 });
@@ -150,7 +126,7 @@ test('a demo that is killed takes its processes along', async (t) => {
   const url = /curl -X PUT (\S+)\/v1/.exec(demo.stdout)?.[1] ?? '';
   assert.ok((await fetch(`${url}/healthz`)).ok);
   demo.child.kill('SIGKILL');
-  await exitCode(demo);
+  await demo.exited;
   await until('its nodes are gone', async () => {
     try {
       await fetch(`${url}/healthz`);
@@ -164,7 +140,7 @@ test('a demo that is killed takes its processes along', async (t) => {
 test('a cluster that loses acknowledged writes is found out', async (t) => {
   const data = mkdtempSync(join(tmpdir(), 'kommander-demo-'));
   const demo = start(t, data, [lyingFile, data]);
-  assert.equal(await exitCode(demo), 1, demo.stderr);
+  assert.equal(await demo.exited, 1, demo.stderr);
   const summary = JSON.parse(demo.stdout) as Record<string, number>;
   assert.ok((summary.lost ?? 0) > 0);
   assert.match(demo.stderr, /demo-\d+-\d+: .*acknowledged/);
@@ -177,7 +153,7 @@ test(
     expectWarnings(t, 'node-removed');
     const load = sized(['--partitions', '1', '--clients', '1', '--think-ms', '100'], []);
     const demo = startDemo(t, '--grow', '--output', 'json', ...load);
-    assert.equal(await exitCode(demo), 0, demo.stderr);
+    assert.equal(await demo.exited, 0, demo.stderr);
     const { lost, acknowledged = 0 } = JSON.parse(demo.stdout) as Record<string, number>;
     assert.equal(lost, 0);
     assert.ok(acknowledged > 0);
@@ -192,7 +168,7 @@ test(
 test('a demo splits, merges and spreads its partitions over five nodes without a loss', async (t) => {
   const small = ['--partitions', '2', '--clients', '1', '--think-ms', '200', '--wal', 'memory'];
   const demo = startDemo(t, '--split', ...sized(small, ['--fill-mib', '1']));
-  assert.equal(await exitCode(demo), 0, demo.stderr);
+  assert.equal(await demo.exited, 0, demo.stderr);
   assert.match(demo.stdout, /^ {2}lost +0$/m);
   assert.match(demo.stdout, /^balanced .* d [1-9]\d*\/\d+, e [1-9]/m);
   assert.match(demo.stdout, /pause of a split +longest \d+ ms.*\n +pause of a merge +longest/);

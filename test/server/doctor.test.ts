@@ -21,10 +21,10 @@ import { testCertificates } from '../support/certificates.ts';
 import { runCommand } from '../support/command-line.ts';
 import { lacks } from '../support/needs.ts';
 import { freePorts } from '../support/ports.ts';
-import { until } from '../support/until.ts';
+import { allReady } from '../support/ready.ts';
+import { RealNodes } from '../support/real-nodes.ts';
 import { expectWarnings } from '../support/warnings.ts';
-import { ServersInProcess } from './in-process.ts';
-import { isReady, serveOptions } from './support.ts';
+import { serveOptions } from './support.ts';
 
 type Flags = Readonly<Record<string, string | undefined>>;
 type Node = Record<'nodeId' | 'members' | 'listen' | 'http' | 'data', string>;
@@ -43,13 +43,13 @@ async function pair(t: TestContext, more: Record<string, string> = {}): Promise<
   return [node('a', one), node('b', two)];
 }
 
-async function start(...nodes: Node[]): Promise<ServersInProcess> {
-  const servers = new ServersInProcess();
-  for (const node of nodes) await servers.open(node.nodeId, node);
+async function start(...nodes: Node[]): Promise<RealNodes> {
+  const servers = new RealNodes();
+  for (const node of nodes) await servers.serveFlags(node.nodeId, node);
   return servers;
 }
 
-const ready = ({ http }: Node): Promise<void> => until('ready', () => isReady(`http://${http}`));
+const ready = ({ http }: Node): Promise<void> => allReady([{ url: `http://${http}` }]);
 
 function wordsOf(flags: Flags): string[] {
   return [

@@ -32,10 +32,10 @@ import { testCertificates } from '../support/certificates.ts';
 import { runCommand } from '../support/command-line.ts';
 import { read, root } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
+import { singleServer } from '../support/real-nodes.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 import { expectWarnings } from '../support/warnings.ts';
-import { singleServer } from './in-process.ts';
 
 const dayMs = 86_400_000;
 const mib = 1_048_576;

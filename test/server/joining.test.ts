@@ -5,16 +5,17 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import { type Outcome, runCommand } from '../support/command-line.ts';
+import { serveProcess } from '../support/node-process.ts';
 import { inDirectory } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
+import { allReady, isReady, type ServerPlace } from '../support/ready.ts';
+import { RealNodes } from '../support/real-nodes.ts';
 import { onlyInSoak } from '../support/test-size.ts';
 import { until } from '../support/until.ts';
 import { expectWarnings } from '../support/warnings.ts';
-import { type ServerPlace, ServersInProcess } from './in-process.ts';
-import { allReady, assertKeys, NodeProcess, writeKeys } from './node-process.ts';
-import { isReady, statusOf } from './support.ts';
+import { assertKeys, statusOf, writeKeys } from './support.ts';
 
-const usual = { wal: 'memory', http: '127.0.0.1:0' };
+const usual = { wal: 'memory' };
 const founding = { bootstrapExpect: '1', partitions: '2' };
 
 async function freeEndpoint(): Promise<string> {
@@ -22,16 +23,12 @@ async function freeEndpoint(): Promise<string> {
 }
 
 async function open(
-  servers: ServersInProcess,
+  servers: RealNodes,
   nodeId: string,
   flags: Readonly<Record<string, string>>,
 ): Promise<ServerPlace & { readonly listen: string }> {
   const listen = flags.listen ?? (await freeEndpoint());
-  return { ...(await servers.open(nodeId, { ...usual, ...flags, listen })), listen };
-}
-
-async function ready(...places: readonly ServerPlace[]): Promise<void> {
-  for (const { nodeId, url } of places) await until(`${nodeId} is ready`, () => isReady(url));
+  return { ...(await servers.serveFlags(nodeId, { ...usual, ...flags, listen })), listen };
 }
 
 function attempt({ url }: ServerPlace, words: string): Promise<Outcome> {
@@ -51,10 +48,10 @@ function shows(place: ServerPlace, pattern: RegExp): Promise<void> {
 test('a server says why it waits, ends on SIGTERM, joins, exits when it is removed, and does not start again', async (t) => {
   expectWarnings(t, 'node-removed');
   await inDirectory(async (data) => {
-    await using servers = new ServersInProcess();
+    await using servers = new RealNodes();
     const join = await freeEndpoint();
     const flags = ['--join', join, '--listen', await freeEndpoint(), '--data', data];
-    const d = new NodeProcess('d', await freeEndpoint(), [...flags, '--wal', 'segment']);
+    const d = serveProcess('d', await freeEndpoint(), [...flags, '--wal', 'segment']);
     try {
       await until('it waits', () => d.stderr.includes('join-waits'));
       assert.equal((await fetch(`${d.url}/healthz`)).status, 200);
@@ -79,13 +76,13 @@ test('a server says why it waits, ends on SIGTERM, joins, exits when it is remov
       assert.equal(await again.exited, 3);
       assert.match(again.stderr, /empty data directory.*\(NODE_REMOVED\)/);
     } finally {
-      if (!d.hasEnded) await d.end('SIGKILL');
+      await d.end('SIGKILL');
     }
   });
 });
 
 test('a late node with --bootstrap-expect takes the partitions of the cluster; one that only joins must not name others', async () => {
-  await using servers = new ServersInProcess();
+  await using servers = new RealNodes();
   const a = await open(servers, 'a', founding);
   const late = { join: a.listen, bootstrapExpect: '3' };
   await assert.rejects(open(servers, 'b', { join: a.listen, partitions: '8' }), /formed with 2/);
@@ -98,9 +95,9 @@ test(
   onlyInSoak,
   async (t) => {
     expectWarnings(t, 'node-removed');
-    await using servers = new ServersInProcess();
+    await using servers = new RealNodes();
     let old = await open(servers, 'a', founding);
-    await ready(old);
+    await allReady([old]);
     await writeKeys(old, 'key', 4);
     for (const joinAs of ['voter', 'learner', 'none']) {
       const next = await open(servers, `as-${joinAs}`, { join: old.listen, joinAs });
@@ -116,8 +113,8 @@ test(
 
 test('an interrupted replacement is taken back or continued, and roles that differ by partition are handed over', async (t) => {
   expectWarnings(t, 'node-removed');
-  await using servers = new ServersInProcess();
-  await using failing = new ServersInProcess();
+  await using servers = new RealNodes();
+  await using failing = new RealNodes();
   const a = await open(servers, 'a', founding);
   const join = a.listen;
   const [b, c, d] = await Promise.all([
@@ -126,7 +123,7 @@ test('an interrupted replacement is taken back or continued, and roles that diff
     open(servers, 'd', { join, joinAs: 'none' }),
     open(failing, 'x', { join, joinAs: 'none' }),
   ]);
-  await ready(a, b, c);
+  await allReady([a, b, c]);
   assert.match(await (await fetch(`${d.url}/readyz`)).text(), /has no replicas/);
   assert.match(await members(d), /^d .* reachable +- +- /m);
   await failing[Symbol.asyncDispose]();

@@ -10,9 +10,9 @@ import { test } from 'node:test';
 import { fieldsIn } from '../../src/client/protocol/answers.ts';
 import { createClient } from '../../src/client/with-recipes.ts';
 import { entryFile, runCommand } from '../support/command-line.ts';
+import { openProcesses } from '../support/node-process.ts';
+import { singleServer } from '../support/real-nodes.ts';
 import { until } from '../support/until.ts';
-import { singleServer } from './in-process.ts';
-import { openProcesses } from './node-process.ts';
 
 test('a registry keeps the live services through a killed leader, and drops the silent one', async (t) => {
   const nodes = await openProcesses(t);

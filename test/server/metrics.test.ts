@@ -10,7 +10,7 @@ import { metricTable } from '../../src/node/api/metrics/table.ts';
 import { findingCauses } from '../../src/node/shared/api/causes.ts';
 import { openServerApi } from '../../src/server/api.ts';
 import { inDirectory, read, root } from '../support/pages.ts';
-import { singleServer } from './in-process.ts';
+import { singleServer } from '../support/real-nodes.ts';
 
 const withPromtool = {
   skip: spawnSync('promtool', ['--version']).status !== 0 && 'promtool is not installed',

@@ -8,12 +8,13 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { must } from '../../src/base/assert.ts';
 import { multicastOf } from '../support/network-namespaces.ts';
+import { serveProcess } from '../support/node-process.ts';
 import { freePorts } from '../support/ports.ts';
+import { allReady, type ServerPlace } from '../support/ready.ts';
+import { RealNodes } from '../support/real-nodes.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
-import { type ServerPlace, ServersInProcess } from './in-process.ts';
-import { allReady, assertKeys, NodeProcess, writeKeys } from './node-process.ts';
-import { isReady, statusOf } from './support.ts';
+import { assertKeys, statusOf, writeKeys } from './support.ts';
 
 async function membersOf(node: ServerPlace): Promise<string> {
   const response = await fetch(`${node.url}/v1/members`);
@@ -30,15 +31,15 @@ test('servers form a cluster by multicast, survive one that comes back under ano
   if (discovery === undefined) return;
   const directory = temporaryDirectory(t);
   const ports = await freePorts(9);
-  await using servers = new ServersInProcess();
+  await using servers = new RealNodes();
   const optionsOf = (nodeId: string, members: string, [raft, http]: readonly [number, number]) => ({
     ...{ members, listen: `127.0.0.1:${ports[raft]}`, http: `127.0.0.1:${ports[http]}` },
     ...{ data: join(directory, nodeId), discovery, partitions: '2' },
   });
 
-  const a = await servers.open('a', optionsOf('a', 'a,b,c', [0, 1]));
-  const b = await servers.open('b', optionsOf('b', 'a,b,c', [2, 3]));
-  const d = await servers.open('d', optionsOf('d', 'a,b,c,d', [4, 5]));
+  const a = await servers.serveFlags('a', optionsOf('a', 'a,b,c', [0, 1]));
+  const b = await servers.serveFlags('b', optionsOf('b', 'a,b,c', [2, 3]));
+  const d = await servers.serveFlags('d', optionsOf('d', 'a,b,c,d', [4, 5]));
   await until('a has found b', async () => {
     const found = await membersOf(a).catch(() => '');
     return found === `a=127.0.0.1:${ports[0]} b=127.0.0.1:${ports[2]} c=null`;
@@ -51,20 +52,17 @@ test('servers form a cluster by multicast, survive one that comes back under ano
   // The one that is killed is a process.
   const { http, ...options } = optionsOf('c', 'a,b,c', [6, 7]);
   const flags = Object.entries(options).flatMap(([name, value]) => [`--${name}`, value]);
-  const c = new NodeProcess('c', http, [...flags, '--stop-with-parent']);
-  t.after(async () => {
-    if (!c.hasEnded) await c.end('SIGKILL');
-  });
+  const c = serveProcess('c', http, [...flags, '--stop-with-parent'], { t });
   await allReady([c]);
-  for (const { url } of [a, b]) await until(`${url} is ready`, () => isReady(url));
+  await allReady([a, b]);
   await writeKeys(a, 'first', 10);
   const everybody = `a=127.0.0.1:${ports[0]} b=127.0.0.1:${ports[2]} c=127.0.0.1:${ports[6]}`;
   for (const node of [a, b, c]) assert.equal(await membersOf(node), everybody);
 
   await c.end('SIGKILL');
   await writeKeys(b, 'second', 10);
-  const back = await servers.open('c', optionsOf('c', 'a,b,c', [8, 7]));
-  await until('c is back', () => isReady(back.url));
+  const back = await servers.serveFlags('c', optionsOf('c', 'a,b,c', [8, 7]));
+  await allReady([back]);
   await until('all know where c is now', async () => {
     const known = await Promise.all([a, b, back].map(membersOf));
     return known.every((list) => list === everybody.replace(/c=.*/, `c=127.0.0.1:${ports[8]}`));

@@ -5,11 +5,10 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { pagePartitions } from '../../src/http/limits.ts';
 import { runCommand } from '../support/command-line.ts';
-import { freePorts } from '../support/ports.ts';
+import { isReady } from '../support/ready.ts';
+import { realNodes } from '../support/real-nodes.ts';
 import { until } from '../support/until.ts';
 import { type FakeService, fakeError, fakeService, openFakeApi } from './fake-node.ts';
-import { ServersInProcess } from './in-process.ts';
-import { isReady } from './support.ts';
 
 /** What a command prints, which must end with this exit code. */
 async function printed(url: string, line: string, exitCode = 0): Promise<string> {
@@ -27,18 +26,14 @@ async function openFake(t: TestContext, count: number): Promise<[string, FakeSer
 }
 
 test('a node without a replica of a partition (slow)', async (t) => {
-  await using servers = new ServersInProcess();
-  const [one, two] = await freePorts(2);
-  const members = `a=127.0.0.1:${one},b=127.0.0.1:${two}`;
-  const flags = { members, http: '127.0.0.1:0', wal: 'memory', partitions: '1' };
-  const [{ url }] = await Promise.all([
-    servers.open('b', { ...flags, zone: 'eu-2', labels: 'ssd,new' }),
-    servers.open('a', flags),
-  ]);
+  await using servers = await realNodes(['a', 'b']);
+  const flags = { wal: 'memory', partitions: '1' };
+  const placed = { ...flags, zone: 'eu-2', labels: 'ssd,new' };
+  await servers.form((id) => servers.serveFlags(id, id === 'b' ? placed : flags));
+  const url = servers.url('b');
   const run = (line: string, exitCode = 0): Promise<string> => printed(url, line, exitCode);
   const versionAfter = async (line: string): Promise<number> =>
     (JSON.parse(await run(line)) as { index: number }).index;
-  await until('b is ready', () => isReady(url));
   await run('members remove b --partitions 1');
 
   await t.test('splits it, and serves and shows all keys and partitions', async () => {

@@ -15,11 +15,11 @@ import { memoryNetwork } from '../../src/transport/memory.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
+import { isReady } from '../support/ready.ts';
 import { shows } from '../support/sqlite-shows.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 import { expectWarnings } from '../support/warnings.ts';
-import { isReady } from './support.ts';
 
 const token = 'a-token-of-the-operator';
 const headers = { authorization: `Bearer ${token}` };

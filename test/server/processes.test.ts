@@ -6,10 +6,11 @@ import { once } from 'node:events';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { createClient } from '../../src/client/with-recipes.ts';
+import { openProcesses, serveProcess } from '../support/node-process.ts';
 import { freePorts } from '../support/ports.ts';
+import { allReady } from '../support/ready.ts';
 import { until } from '../support/until.ts';
-import { allReady, assertKeys, NodeProcess, openProcesses, writeKeys } from './node-process.ts';
-import { statusOf } from './support.ts';
+import { assertKeys, statusOf, writeKeys } from './support.ts';
 
 test('a cluster of processes', async (t) => {
   const nodes = await openProcesses(t);
@@ -170,9 +171,8 @@ test('a server without the other first members says whom the cluster waits for',
   const [one, other, http] = await freePorts(3);
   const members = `a=127.0.0.1:${one},b=127.0.0.1:${other}`;
   const flags = ['--members', members, '--wal', 'memory', '--tick-ms', '5'];
-  const node = new NodeProcess('a', `127.0.0.1:${http}`, flags);
-  t.after(() => node.end('SIGKILL'));
-  await until('it says so', () =>
+  const node = serveProcess('a', `127.0.0.1:${http}`, flags, { t });
+  await node.until('it says so', () =>
     /"missing":\["b"\],"msg":"cluster-waits-for-first-members"/.test(node.stderr),
   );
 });

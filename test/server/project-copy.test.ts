@@ -9,12 +9,13 @@ import { releaseVersion } from '../../src/base/release.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
 import { copyToRun } from '../../src/server/project-copy.ts';
 import { warningsOf } from '../../src/server/serve/services.ts';
+import { type NodeProcess, serveProcess } from '../support/node-process.ts';
 import { root } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
+import { allReady } from '../support/ready.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 import { expectWarnings } from '../support/warnings.ts';
-import { allReady, NodeProcess } from './node-process.ts';
 
 const installed = join(root, 'dist/server/main.js');
 
@@ -70,9 +71,7 @@ async function serve(t: TestContext, project: Project, ...more: string[]): Promi
   const [http, listen] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
   const cluster = ['--members', `a=${listen}`, '--data', join(project.directory, 'data')];
   const flags = [project.module, ...cluster, '--stop-with-parent', ...more];
-  const node = new NodeProcess('a', http ?? '', flags, installed);
-  t.after(() => node.hasEnded || node.end('SIGKILL'));
-  return node;
+  return serveProcess('a', http ?? '', flags, { t, entry: installed });
 }
 
 async function assertRunCompletes(node: NodeProcess): Promise<void> {

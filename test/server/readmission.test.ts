@@ -5,17 +5,12 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
 import { runCommand } from '../support/command-line.ts';
+import { type NodeProcess, openProcesses } from '../support/node-process.ts';
+import { allReady } from '../support/ready.ts';
 import { sized } from '../support/test-size.ts';
 import { until } from '../support/until.ts';
 import { expectWarnings } from '../support/warnings.ts';
-import {
-  allReady,
-  assertKeys,
-  type NodeProcess,
-  openProcesses,
-  writeKeys,
-} from './node-process.ts';
-import { statusOf } from './support.ts';
+import { assertKeys, statusOf, writeKeys } from './support.ts';
 
 test('a node whose disk was emptied is readmitted under load, and nothing that was acknowledged is lost', async (t) => {
   expectWarnings(t, 'peer-wiped', 'node-refused');

@@ -13,9 +13,10 @@ import { keyMapOf } from '../../src/server/keys/store/key-partitions.ts';
 import { openServer, type Server } from '../../src/server/serve/serve.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
+import { readyServer } from '../support/real-nodes.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
-import { isReady, serveOptions } from './support.ts';
+import { serveOptions } from './support.ts';
 
 type Json = Readonly<Record<string, unknown>> & { readonly token: number; readonly id?: number };
 
@@ -23,13 +24,7 @@ let server: Server;
 let url: string;
 const clients: Client[] = [];
 
-async function open(changes = {}): Promise<Server> {
-  const members = { a: `127.0.0.1:${(await freePorts(1))[0]}` };
-  const options = serveOptions('a', members, { partitions: 2, ...changes });
-  const opened = await openServer(options, () => {});
-  await until('the server is ready', () => isReady(`http://${opened.http}`));
-  return opened;
-}
+const open = (changes = {}) => readyServer({ partitions: 2, ...changes });
 
 before(async () => {
   server = await open();

@@ -11,6 +11,7 @@ import { openServer, type Server } from '../../src/server/serve/serve.ts';
 import { finishedSuffix } from '../../src/wal/snapshots/snapshot-files.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
+import { allReady, isReady } from '../support/ready.ts';
 import {
   batchOf,
   damageFile,
@@ -21,7 +22,7 @@ import {
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 import { expectWarnings } from '../support/warnings.ts';
-import { isReady, serveOptions } from './support.ts';
+import { serveOptions } from './support.ts';
 
 async function recover(
   parameters: readonly string[],
@@ -53,6 +54,7 @@ test('a cluster is planned, confirmed, built and verified, and nothing is overwr
     start(id, { a, b, c }, { data: at(id), wal: engines[id] });
   const urlOf = (server: Server): string => `http://${server.http}`;
   const old = await Promise.all([startOld('a'), startOld('b'), startOld('c')]);
+  await allReady(old);
   const put = (key: string): Promise<void> =>
     until(
       'the key is written',

@@ -4,7 +4,10 @@
 
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { serveProcess } from '../support/node-process.ts';
 import { freePorts } from '../support/ports.ts';
+import { allReady } from '../support/ready.ts';
+import { RealNodes } from '../support/real-nodes.ts';
 import {
   etcdCommand,
   redisCommand,
@@ -13,11 +16,8 @@ import {
   startServer,
 } from '../support/registry-servers.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
-import { until } from '../support/until.ts';
 import { expectWarnings } from '../support/warnings.ts';
-import { ServersInProcess } from './in-process.ts';
-import { allReady, assertKeys, NodeProcess, writeKeys } from './node-process.ts';
-import { isReady } from './support.ts';
+import { assertKeys, writeKeys } from './support.ts';
 
 for (const [command, discoveryAt] of [
   [
@@ -35,7 +35,7 @@ for (const [command, discoveryAt] of [
       expectWarnings(t, 'registry-failing', 'registry-entry-lost');
       const directory = temporaryDirectory(t);
       await using registry = await startServer(command);
-      await using servers = new ServersInProcess();
+      await using servers = new RealNodes();
       const ports = await freePorts(8);
       const optionsOf = (nodeId: string, [raft, http]: readonly [number, number]) => ({
         ...{ members: 'a,b,c', listen: `127.0.0.1:${ports[raft]}`, partitions: '2' },
@@ -46,14 +46,11 @@ for (const [command, discoveryAt] of [
       // The one that is killed is a process.
       const { http, ...options } = optionsOf('c', [4, 5]);
       const flags = Object.entries(options).flatMap(([name, value]) => [`--${name}`, value]);
-      const c = new NodeProcess('c', http, [...flags, '--stop-with-parent']);
-      t.after(async () => {
-        if (!c.hasEnded) await c.end('SIGKILL');
-      });
-      const a = await servers.open('a', optionsOf('a', [0, 1]));
-      const b = await servers.open('b', optionsOf('b', [2, 3]));
+      const c = serveProcess('c', http, [...flags, '--stop-with-parent'], { t });
+      const a = await servers.serveFlags('a', optionsOf('a', [0, 1]));
+      const b = await servers.serveFlags('b', optionsOf('b', [2, 3]));
       await allReady([c]);
-      for (const { url } of [a, b]) await until(`${url} is ready`, () => isReady(url));
+      await allReady([a, b]);
       await writeKeys(a, 'first', 10);
 
       await registry.stop();
@@ -62,8 +59,8 @@ for (const [command, discoveryAt] of [
       await writeKeys(a, 'two', 10);
 
       await registry.start();
-      const back = await servers.open('c', optionsOf('c', [6, 7]));
-      await until('c is back', () => isReady(back.url));
+      const back = await servers.serveFlags('c', optionsOf('c', [6, 7]));
+      await allReady([back]);
       await writeKeys(back, 'three', 10);
       for (const prefix of ['first', 'without', 'two', 'three']) await assertKeys(back, prefix, 10);
     },

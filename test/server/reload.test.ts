@@ -19,9 +19,9 @@ import { newStart, openServer } from '../../src/server/serve/serve.ts';
 import { testCertificates } from '../support/certificates.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
+import { isReady } from '../support/ready.ts';
 import { until } from '../support/until.ts';
 import { expectWarnings } from '../support/warnings.ts';
-import { isReady } from './support.ts';
 
 const [one, two] = ['1'.repeat(32), '2'.repeat(32)];
 

@@ -1,8 +1,6 @@
 // `kommander serve FILE`: which exports it runs, and what an edit does under `--watch`.
 
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
@@ -11,11 +9,12 @@ import { readServeOptions } from '../../src/server/options/serve.ts';
 import { openServer } from '../../src/server/serve/serve.ts';
 import { importMachines, warningsOf } from '../../src/server/serve/services.ts';
 import { runCommand } from '../support/command-line.ts';
+import { NodeProcess, serveProcess } from '../support/node-process.ts';
 import { freePorts } from '../support/ports.ts';
+import { allReady } from '../support/ready.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 import { expectWarnings } from '../support/warnings.ts';
-import { allReady, NodeProcess } from './node-process.ts';
 
 /** Built, because the sources take long to load at each restart. */
 const entryFile = join(import.meta.dirname, '../../dist/server/main.js');
@@ -85,36 +84,25 @@ test('under --watch an edit keeps the state, unless it changes its shape (slow)'
   const [port, http] = (await freePorts(2)).map((each) => `127.0.0.1:${each}`) as [string, string];
   const data = join(temporaryDirectory(t), 'data');
   const flags = ['--watch', '--data', data, '--listen', port, '--http', http];
-  const env = Object.entries(process.env).filter(
-    ([name]) => !/^(?:KOMMANDER|NODE_TEST)_/.test(name),
-  );
-  const child = spawn(process.execPath, [entryFile, 'serve', file, ...flags], {
-    env: Object.fromEntries(env),
-  });
-  t.after(() => child.kill());
-  let printed = '';
-  for (const stream of [child.stdout, child.stderr])
-    stream.on('data', (text) => {
-      printed += text;
-    });
+  const node = new NodeProcess([entryFile, 'serve', file, ...flags], { t });
   async function addAfter(before = '', after = ''): Promise<unknown> {
-    const seen = printed.length;
+    const seen = node.output.length;
     if (before !== '') writeFileSync(file, readFileSync(file, 'utf8').replace(before, after));
-    await until(() => printed.includes('kommander ready', seen));
+    await node.prints('kommander ready', seen);
     const url = `http://${http}/v1/services/shop/add`;
     return (await fetch(url, { method: 'POST' })).json();
   }
   assert.equal(await addAfter(), 1);
-  assert.match(printed, /Production needs one/);
+  assert.match(node.output, /Production needs one/);
   assert.equal(
     await addAfter('true }, (state) => (state.total += 1', 'true }, (state) => (state.total += 10'),
     11,
   );
   assert.equal(await addAfter('total: 0', 'total: 0, sold: []'), 10);
-  assert.match(printed, /does not fit the edited code/);
+  assert.match(node.output, /does not fit the edited code/);
   assert.ok(existsSync(`${data}.1`));
-  child.kill();
-  assert.deepEqual(await once(child, 'close'), [0, null]);
+  node.child.kill();
+  assert.equal(await node.exited, 0);
 });
 
 test('the setting worker is not taken for the thread in silence', () => {
@@ -130,8 +118,7 @@ test('--check ends although the module has started a timer (slow)', async (t) =>
   const code = `setInterval(() => {}, 1000);
     export const shop = defineMachine({ initial, commands });`;
   const words = [entryFile, 'serve', await fileWith(t, code), '--check'];
-  const child = spawn(process.execPath, words, { env: {}, stdio: 'ignore', signal: t.signal });
-  assert.deepEqual(await once(child, 'exit'), [0, null]);
+  assert.equal(await new NodeProcess(words, { t }).exited, 0);
 });
 
 test('with a thread, a node counts for the quorum while its service blocks (slow)', async (t) => {
@@ -150,29 +137,25 @@ test('with a thread, a node counts for the quorum while its service blocks (slow
   const [listenA, listenB, httpA, httpB] = (await freePorts(4)).map((port) => `127.0.0.1:${port}`);
   const start = (nodeId: string, http = '', ...more: string[]): NodeProcess => {
     const cluster = ['--members', `a=${listenA},b=${listenB}`, '--data', join(signals, nodeId)];
-    return new NodeProcess(nodeId, http, [file, ...cluster, ...more], entryFile);
+    return serveProcess(nodeId, http, [file, ...cluster, ...more], { t });
   };
   const [a, b] = [start('a', httpA, '--worker-thread'), start('b', httpB)];
-  try {
-    await allReady([a, b]);
-    const atB = (...words: string[]) => runCommand([...words, '--url', b.url]);
-    assert.equal((await atB('call', 'shop', 'add')).stdout, '1\n');
-    // A blocked leader would hold the command back.
-    await until(async () => {
-      const { partitions } = (await (await fetch(`${b.url}/v1/status`)).json()) as {
-        partitions: { partition: number; machine?: string; leader: string | null }[];
-      };
-      const shop = partitions.find(({ machine }) => machine === 'shop');
-      if (shop?.leader === 'b') return true;
-      const transfer = { method: 'POST', body: JSON.stringify({ to: 'b' }) };
-      await (await fetch(`${a.url}/v1/partitions/${shop?.partition}/transfer`, transfer)).text();
-      return false;
-    }, 200);
-    void fetch(`${a.url}/v1/services/shop/block`, { method: 'POST' }).catch(() => {});
-    await until(() => existsSync(begun), 20);
-    const { stdout, stderr } = await atB('call', 'shop', 'add');
-    assert.equal(stdout, '2\n', stderr);
-  } finally {
-    for (const node of [a, b]) if (!node.hasEnded) await node.end('SIGKILL');
-  }
+  await allReady([a, b]);
+  const atB = (...words: string[]) => runCommand([...words, '--url', b.url]);
+  assert.equal((await atB('call', 'shop', 'add')).stdout, '1\n');
+  // A blocked leader would hold the command back.
+  await until(async () => {
+    const { partitions } = (await (await fetch(`${b.url}/v1/status`)).json()) as {
+      partitions: { partition: number; machine?: string; leader: string | null }[];
+    };
+    const shop = partitions.find(({ machine }) => machine === 'shop');
+    if (shop?.leader === 'b') return true;
+    const transfer = { method: 'POST', body: JSON.stringify({ to: 'b' }) };
+    await (await fetch(`${a.url}/v1/partitions/${shop?.partition}/transfer`, transfer)).text();
+    return false;
+  }, 200);
+  void fetch(`${a.url}/v1/services/shop/block`, { method: 'POST' }).catch(() => {});
+  await until(() => existsSync(begun), 20);
+  const { stdout, stderr } = await atB('call', 'shop', 'add');
+  assert.equal(stdout, '2\n', stderr);
 });

@@ -10,11 +10,11 @@ import { createClient } from '../../src/client/with-recipes.ts';
 import { type StartNodesOptions, startNodes } from '../../src/index.ts';
 import { readServeOptions, type ServeOptions } from '../../src/server/options/serve.ts';
 import { plannedNodes } from '../../src/server/serve/several-nodes.ts';
+import { serveProcess } from '../support/node-process.ts';
 import { freePorts } from '../support/ports.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 import { expectWarnings } from '../support/warnings.ts';
-import { NodeProcess } from './node-process.ts';
 
 /** The first of two free ports in a row. */
 async function portPair(): Promise<number> {
@@ -77,7 +77,7 @@ test('a start that would leave stored data unused is refused', (t) => {
 test('one command runs two nodes, restarts one that is killed, and passes signals on', async (t) => {
   expectWarnings(t, 'node-restarting');
   const [raft, http] = [await portPair(), await portPair()];
-  const server = new NodeProcess('a', `127.0.0.1:${http}`, [
+  const server = serveProcess('a', `127.0.0.1:${http}`, [
     ...['--nodes', '2', '--members', `a=127.0.0.1:${raft}`, '--data', temporaryDirectory(t)],
     ...['--partitions', '2', '--tick-ms', '20'],
   ]);

@@ -1,7 +1,8 @@
 // What the tests of real servers share: their options, and questions to their ports.
 
+import assert from 'node:assert/strict';
 import type { ServeOptions } from '../../src/server/options/serve.ts';
-import { until } from '../support/until.ts';
+import type { ServerPlace } from '../support/ready.ts';
 
 export function serveOptions(
   nodeId: string,
@@ -24,7 +25,8 @@ export function serveOptions(
     sessionMs: 300_000,
     sessionsMax: 100_000,
     tickMs: 20,
-    electionTicks: 20,
+    // A second, as by default. A node that is alone cannot be deposed, and only waits for this once.
+    electionTicks: Object.keys(members).length > 1 ? 50 : 20,
     watchesMax: 1_024,
     watchHistoryBytes: 33_554_432,
     checkpointBytes: 67_108_864,
@@ -35,8 +37,6 @@ export function serveOptions(
     ...changes,
   };
 }
-
-export const eventually: typeof until = until;
 
 /** The JSON of a node's status, or undefined while it does not answer. */
 export async function statusOf(url: string): Promise<StatusJson | undefined> {
@@ -67,11 +67,25 @@ export interface StatusJson {
   }[];
 }
 
-export async function isReady(url: string): Promise<boolean> {
-  try {
-    return (await fetch(`${url}/readyz`)).ok;
-  } catch (error) {
-    if (error instanceof TypeError) return false;
-    throw error;
+export async function writeKeys(
+  node: ServerPlace | undefined,
+  prefix: string,
+  count: number,
+): Promise<void> {
+  for (let at = 0; at < count; at++) {
+    const url = `${node?.url}/v1/kv/${prefix}-${at}`;
+    const response = await fetch(url, { method: 'PUT', body: `${prefix} ${at}` });
+    assert.equal(response.status, 200, await response.text());
+  }
+}
+
+export async function assertKeys(
+  node: ServerPlace | undefined,
+  prefix: string,
+  count: number,
+): Promise<void> {
+  for (let at = 0; at < count; at++) {
+    const response = await fetch(`${node?.url}/v1/kv/${prefix}-${at}`);
+    assert.equal(await response.text(), `${prefix} ${at}`, `through ${node?.nodeId}`);
   }
 }

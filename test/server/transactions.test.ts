@@ -7,9 +7,9 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { createClient } from '../../src/client/with-recipes.ts';
 import { runCommand } from '../support/command-line.ts';
+import { openProcesses } from '../support/node-process.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
-import { openProcesses } from './node-process.ts';
 
 test('transfers take effect once through a killed leader, and the command line works without it', async (t) => {
   const nodes = await openProcesses(t, undefined, { flags: ['--key-routing', 'prefix'] });

@@ -7,7 +7,7 @@ import type { AddressInfo } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { createClient } from '../../src/client/with-recipes.ts';
 import { type Outcome, runCommand } from '../support/command-line.ts';
-import { singleServer } from './in-process.ts';
+import { singleServer } from '../support/real-nodes.ts';
 
 function status(url: string, ...flags: string[]): Promise<Outcome> {
   return runCommand(['upgrade', 'status', '--url', url, ...flags]);

@@ -3,23 +3,16 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import type { ServeOptions } from '../../src/server/options/serve.ts';
-import { openServer } from '../../src/server/serve/serve.ts';
 import { runCommand } from '../support/command-line.ts';
-import { freePorts } from '../support/ports.ts';
+import { readyServer } from '../support/real-nodes.ts';
 import { until } from '../support/until.ts';
 import { expectWarnings } from '../support/warnings.ts';
 import { eventsIn, type SeenEvent } from '../support/watch-cluster.ts';
 import { assertError } from './http/support.ts';
-import { serveOptions } from './support.ts';
 
 async function open(t: TestContext, changes: Partial<ServeOptions> = {}) {
-  const members = { a: `127.0.0.1:${(await freePorts(1))[0]}` };
-  const server = await openServer(
-    serveOptions('a', members, { partitions: 1, ...changes }),
-    () => {},
-  );
-  t.after(() => server.close());
-  const url = `http://${server.http}`;
+  const server = await readyServer({ partitions: 1, ...changes }, t);
+  const { url } = server;
   return {
     server,
     url,

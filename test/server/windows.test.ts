@@ -2,15 +2,13 @@
 // Slow: each test starts servers as processes.
 
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { imitatesWindows, likeWindows } from '../support/like-windows.ts';
+import { NodeProcess } from '../support/node-process.ts';
 import { freePorts } from '../support/ports.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
-import { until } from '../support/until.ts';
 
 /** Built, because the sources take long to load at each restart. */
 const entryFile = join(import.meta.dirname, '../../dist/server/main.js');
@@ -22,23 +20,17 @@ async function serve(t: TestContext, flagsOf: (listen: string) => string[]) {
   const [listen = '', http = ''] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
   const flags = ['--data', temporaryDirectory(t), '--listen', listen, '--http', http];
   const words = [entryFile, 'serve', ...flagsOf(listen), ...flags, '--log-level', 'info'];
-  const child = spawn(process.execPath, words, { env: likeWindows });
-  t.after(() => child.kill('SIGKILL'));
-  let printed = '';
-  for (const stream of [child.stdout, child.stderr])
-    stream.on('data', (text) => {
-      printed += text;
-    });
+  const node = new NodeProcess(words, { t, command: [process.execPath], env: likeWindows });
+  let seenLength = 0;
   async function nextLine(text: string): Promise<void> {
-    await until(() => printed.includes(text));
-    printed = printed.slice(printed.indexOf(text) + text.length);
+    await node.prints(text, seenLength);
+    seenLength = node.output.indexOf(text, seenLength) + text.length;
   }
   async function endGracefully(signal: NodeJS.Signals): Promise<void> {
-    child.kill(signal);
+    node.child.kill(signal);
     await nextLine('"isOrderly":true');
-    assert.deepEqual(await closed, signal === 'SIGKILL' ? [null, signal] : [0, null]);
+    assert.equal(await node.exited, signal === 'SIGKILL' ? signal : 0);
   }
-  const closed = once(child, 'close');
   await nextLine('kommander ready');
   return { http, nextLine, endGracefully };
 }

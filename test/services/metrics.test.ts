@@ -6,7 +6,7 @@ import { defineMachine, type KommanderNode } from '../../src/index.ts';
 import { meteredNamesMax } from '../../src/node/shared/telemetry/operations.ts';
 import { timedPerTick } from '../../src/node/shared/telemetry/probes.ts';
 import { nodeCluster } from '../support/node-cluster.ts';
-import { portCluster } from '../support/port-cluster.ts';
+import { portCluster } from '../support/real-nodes.ts';
 import { laterMs, shows } from '../support/sqlite-shows.ts';
 
 const door = defineMachine({

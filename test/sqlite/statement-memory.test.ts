@@ -21,7 +21,7 @@ import { triggerLimits } from '../../src/sqlite/digest.ts';
 import { type Database, sqlite } from '../../src/sqlite/index.ts';
 import { heapBytesMax, heapLimits } from '../../src/sqlite/statement-memory.ts';
 import { lowerLimits } from '../support/lower-limits.ts';
-import { portCluster } from '../support/port-cluster.ts';
+import { portCluster } from '../support/real-nodes.ts';
 import { anything, type SqliteReplica, sqliteReplica } from '../support/sqlite-replica.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 

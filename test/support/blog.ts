@@ -2,14 +2,13 @@
 // publishing and reading. It uses the built package.
 
 import assert from 'node:assert/strict';
-import { type ChildProcess, spawn } from 'node:child_process';
 import { cp, readFile, writeFile } from 'node:fs/promises';
 import path from 'node:path';
-import type { Readable } from 'node:stream';
-import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { MachineJson, UpgradeJson } from '../../src/http/operators/json/upgrade.ts';
-import { endOf, root, withFreePorts } from './pages.ts';
+import { NodeProcess } from './node-process.ts';
+import { root, withFreePorts } from './pages.ts';
+import { isReady } from './ready.ts';
 import { until } from './until.ts';
 
 export const nodeIds = ['a', 'b', 'c'] as const;
@@ -26,7 +25,7 @@ export interface Blog extends AsyncDisposable {
   start(nodeId: NodeId): Promise<void>;
   stop(nodeId: NodeId, signal: NodeJS.Signals): Promise<void>;
   /** Starts the command line in the directory. It is killed with the nodes. */
-  background(words: readonly string[]): ChildProcess;
+  background(words: readonly string[]): NodeProcess;
   /** Runs the command line in the directory. @returns what it has printed */
   kommander(...words: string[]): Promise<string>;
   /** Replaces a string that a file has once. */
@@ -49,25 +48,14 @@ export async function blogIn(directory: string): Promise<Blog> {
     return { a: `http://${a}`, b: `http://${b}`, c: `http://${c}` };
   };
   const operators = addressesIn('operators');
-  const env = Object.fromEntries(
-    Object.entries(process.env).filter(([name]) => !name.startsWith('KOMMANDER_')),
-  );
-  const [children, nodes] = [new Set<ChildProcess>(), new Map<NodeId, ChildProcess>()];
+  const started: NodeProcess[] = [];
+  const nodes = new Map<NodeId, NodeProcess>();
   let log = '';
-
-  function run(words: readonly string[]): ChildProcess {
-    const options = { cwd: directory, env: { ...env, XDG_CONFIG_HOME: directory } };
-    const child = spawn(process.execPath, words, options);
-    children.add(child);
-    child.once('exit', () => children.delete(child));
-    child.stderr.setEncoding('utf8').on('data', (printed: string) => {
-      log += printed;
-    });
-    return child;
-  }
-
-  async function end(child: ChildProcess | undefined, signal: NodeJS.Signals): Promise<void> {
-    if (child?.kill(signal)) await endOf(child);
+  function run(words: readonly string[]): NodeProcess {
+    const node = new NodeProcess(words, { command: [process.execPath], cwd: directory });
+    started.push(node);
+    node.child.stderr.on('data', (printed: string) => (log += printed));
+    return node;
   }
 
   const blog: Blog = {
@@ -76,20 +64,16 @@ export async function blogIn(directory: string): Promise<Blog> {
     visitors: addressesIn('visitors'),
     log: () => log,
     async start(nodeId) {
-      const child = run(['server.ts', nodeId]);
-      nodes.set(nodeId, child);
-      await until(() => {
-        assert.ok(children.has(child), `${nodeId} has ended: ${log}`);
-        return isReady(operators[nodeId]);
-      }, 100);
+      const node = run(['server.ts', nodeId]);
+      nodes.set(nodeId, node);
+      await node.until(`${nodeId} is ready`, () => isReady(operators[nodeId]), 100);
     },
-    stop: (nodeId, signal) => end(nodes.get(nodeId), signal),
+    stop: async (nodeId, signal) => void (await nodes.get(nodeId)?.end(signal)),
     background: (words) => run([commandFile, ...words]),
     async kommander(...words) {
-      const child = run([commandFile, ...words]);
-      const printing = text(child.stdout as Readable);
-      assert.equal(await endOf(child), 0, `kommander ${words.join(' ')}: ${log.slice(-2_000)}`);
-      return await printing;
+      const command = run([commandFile, ...words]);
+      assert.equal(await command.exited, 0, `kommander ${words.join(' ')}: ${log.slice(-2_000)}`);
+      return command.stdout;
     },
     async edit(file, from, to) {
       const parts = (await readFile(path.join(directory, file), 'utf8')).split(from);
@@ -106,7 +90,7 @@ export async function blogIn(directory: string): Promise<Blog> {
       await writeFile(journalFile, JSON.stringify(journal));
     },
     async [Symbol.asyncDispose]() {
-      await Promise.all([...children].map((child) => end(child, 'SIGKILL')));
+      await Promise.all(started.map((node) => node.end('SIGKILL')));
     },
   };
   await blog.kommander('freeze', 'blog.ts', '--migrations', 'drizzle');
@@ -136,14 +120,6 @@ export function untilSwitched(blog: Blog, version: number): Promise<void> {
     const { versions, progress } = (await versionsOf(blog)) ?? {};
     return versions?.[0]?.version === version && !progress;
   }, 200);
-}
-
-/** Whether the port of a node says so. */
-export function isReady(url: string): Promise<boolean> {
-  return fetch(`${url}/readyz`).then(
-    ({ ok }) => ok,
-    () => false,
-  );
 }
 
 export interface Visits {

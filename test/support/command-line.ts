@@ -9,6 +9,7 @@ import type { EventEmitter } from 'node:events';
 import process from 'node:process';
 import { fileURLToPath } from 'node:url';
 import { runCommandLine } from '../../src/cli/command-line.ts';
+import { environmentWith } from './environment.ts';
 import { quickStart } from './quick-start.ts';
 
 /** The script that users start. */
@@ -23,12 +24,6 @@ export interface Outcome {
 }
 
 type Environment = Readonly<Record<string, string>>;
-
-/** Without the developer's own variables and profiles, which may name a real cluster. */
-function environmentWith(env: Environment): NodeJS.ProcessEnv {
-  const others = Object.entries(process.env).filter(([name]) => !name.startsWith('KOMMANDER_'));
-  return { ...Object.fromEntries(others), XDG_CONFIG_HOME: import.meta.dirname, ...env };
-}
 
 /** Starts a process of `kommander`; resolves when it has ended. */
 export function startCommand(

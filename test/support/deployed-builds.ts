@@ -1,13 +1,13 @@
 // Nodes with directories and ports that run the builds of `builds.ts`, as an operator meets them.
 
 import assert from 'node:assert/strict';
-import path from 'node:path';
 import type { TestContext } from 'node:test';
+import { must } from '../../src/base/assert.ts';
 import { type Finding, type KommanderNode, openNode, type StartOptions } from '../../src/index.ts';
 import type { AnyService } from './builds.ts';
 import { type Outcome, runCommand } from './command-line.ts';
-import { freePorts } from './ports.ts';
-import { temporaryDirectory } from './temporary-directory.ts';
+import { freeMembers } from './ports.ts';
+import { realNodes } from './real-nodes.ts';
 import { until } from './until.ts';
 
 /** A node that runs, with the service that it has as `shop`. */
@@ -76,34 +76,23 @@ export async function hostsFor(
   memberIds: readonly string[],
   { joining = [], open = openNode }: { joining?: readonly string[]; open?: typeof openNode } = {},
 ): Promise<Hosts> {
-  const directory = temporaryDirectory(t);
-  const nodeIds = [...memberIds, ...joining];
-  const ports = await freePorts(nodeIds.length);
-  const listenOf = (nodeId: string): string => `127.0.0.1:${ports[nodeIds.indexOf(nodeId)]}`;
-  const members = Object.fromEntries(memberIds.map((nodeId) => [nodeId, listenOf(nodeId)]));
-  const running = new Map<string, KommanderNode>();
-  const at = (name: string): string => path.join(directory, name);
-  const stop = async (nodeId: string): Promise<void> => running.get(nodeId)?.close();
-  t.after(() => Promise.allSettled(nodeIds.map(stop)));
+  const nodes = await realNodes(memberIds, t);
+  const addresses = { ...nodes.members, ...(await freeMembers(joining)) };
   return {
-    members,
-    at,
-    stop,
+    members: nodes.members,
+    at: (name) => nodes.at(name),
+    stop: (nodeId) => nodes.close(nodeId),
     async start(nodeId, shop, options) {
-      await stop(nodeId);
+      await nodes.close(nodeId);
       const logged: string[] = [];
-      const node = await open({
-        ...(nodeId in members ? { members } : { join: Object.values(members) }),
-        nodeId,
-        listen: listenOf(nodeId),
-        data: at(nodeId),
+      const usual: Partial<StartOptions> = {
+        listen: must(addresses[nodeId], 'it has a port'),
         machines: { shop },
         http: { listen: '127.0.0.1:0' },
         logger: ({ name }) => void logged.push(name),
         tickMs: 20,
-        ...options,
-      });
-      running.set(nodeId, node);
+      };
+      const node = await nodes.open(nodeId, { ...usual, ...options }, open);
       return new Deployed(node, shop, logged);
     },
   };

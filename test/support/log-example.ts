@@ -2,11 +2,11 @@
 // checks that writes go on and that every node prints every acknowledged entry.
 
 import assert from 'node:assert/strict';
-import { type ChildProcess, spawn } from 'node:child_process';
 import { readFileSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import { messageOf } from '../../src/base/thrown.ts';
-import { endOf, withFreePorts } from './pages.ts';
+import { NodeProcess } from './node-process.ts';
+import { withFreePorts } from './pages.ts';
 import { until } from './until.ts';
 import { unexpectedAtEnd } from './warnings.ts';
 
@@ -19,13 +19,7 @@ export const failoverFlags: readonly string[] = [
   '--discovery multicast',
 ];
 
-interface Run {
-  readonly nodeId: string;
-  readonly child: ChildProcess;
-  readonly ended: Promise<number | null>;
-  stdout: string;
-  stderr: string;
-}
+type Run = NodeProcess & { readonly name: string };
 
 /** @returns what went wrong, with all that the processes have printed */
 export async function failoverProblem(project: string, flags: string): Promise<string | undefined> {
@@ -34,10 +28,8 @@ export async function failoverProblem(project: string, flags: string): Promise<s
   const runs: Run[] = [];
   const start = (nodeId: string): Run => {
     const parameters = ['log.ts', '--node', nodeId, ...flags.split(' ')];
-    const child = spawn(process.execPath, parameters, { cwd: project });
-    const run = { nodeId, child, ended: endOf(child), stdout: '', stderr: '' };
-    for (const name of ['stdout', 'stderr'] as const)
-      child[name].on('data', (text: Buffer) => (run[name] += text.toString()));
+    const node = new NodeProcess(parameters, { command: [process.execPath], cwd: project });
+    const run = Object.assign(node, { name: nodeId });
     runs.push(run);
     return run;
   };
@@ -47,8 +39,7 @@ export async function failoverProblem(project: string, flags: string): Promise<s
   } catch (error) {
     return [messageOf(error), ...runs.map(({ stdout, stderr }) => stdout + stderr)].join('\n');
   } finally {
-    for (const { child } of runs) child.kill('SIGKILL');
-    await Promise.all(runs.map(({ ended }) => ended));
+    await Promise.all(runs.map((run) => run.end('SIGKILL')));
     rmSync(path.join(project, '.kommander'), { recursive: true, force: true });
   }
 }
@@ -62,14 +53,13 @@ async function checkFailover(
   const lastOf = (runs: readonly Run[]): number => Math.max(...runs.flatMap(writesOf));
   const leader = first.find((run) => writesOf(run).includes(lastOf(first)));
   assert.ok(leader);
-  leader.child.kill('SIGKILL');
-  await leader.ended;
+  await leader.end('SIGKILL');
 
   const others = first.filter((run) => run !== leader);
   await until(() => lastOf(others) > lastOf([leader]));
   const acknowledged = first.flatMap((run) => writesOf(run).map((index) => ({ index, run })));
   const lastIndex = lastOf(others);
-  const running = isDurable ? [...others, start(leader.nodeId)] : others;
+  const running = isDurable ? [...others, start(leader.name)] : others;
   await until(() => running.every((run) => entriesOf(run).some(({ index }) => index >= lastIndex)));
 
   const [log = [], ...copies] = running.map((run) =>
@@ -77,12 +67,12 @@ async function checkFailover(
   );
   for (const copy of copies) assert.deepEqual(copy, log);
   for (const { index, run } of acknowledged)
-    assert.equal(log.find((entry) => entry.index === index)?.text, `hello from ${run.nodeId}`);
+    assert.equal(log.find((entry) => entry.index === index)?.text, `hello from ${run.name}`);
   const timestamps = log.map(({ timestamp }) => timestamp);
   assert.deepEqual(timestamps, [...new Set(timestamps)].sort(), 'the timestamps rise');
 
   for (const { child } of running) child.kill('SIGTERM');
-  await until(() => running.every(({ child }) => (child.exitCode ?? child.signalCode) !== null));
+  await until(() => running.every(({ hasEnded }) => hasEnded));
   for (const { child } of running) assert.equal(child.exitCode, 0);
   const logged = [leader, ...running].flatMap(({ stderr }) => stderr.split('\n').filter(Boolean));
   const events = logged.map((line) => line.replace(/^kommander . /, ''));

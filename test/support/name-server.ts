@@ -2,15 +2,12 @@
 // each a `resolv.conf` of its own, which `ip netns exec` puts over the system's. This machine's own
 // names stay as they are.
 
-import assert from 'node:assert/strict';
-import { type ChildProcess, spawn } from 'node:child_process';
-import { once } from 'node:events';
 import { mkdirSync, rmSync, writeFileSync } from 'node:fs';
 import path from 'node:path';
 import type { TestContext } from 'node:test';
 import { must } from '../../src/base/assert.ts';
 import type { Namespace } from './network-namespaces.ts';
-import { until } from './until.ts';
+import { NodeProcess } from './node-process.ts';
 
 export interface NameServer {
   /**
@@ -34,32 +31,21 @@ export function startNameServer(t: TestContext, machines: readonly Namespace[]):
     mkdirSync(configuration, { recursive: true });
     writeFileSync(path.join(configuration, 'resolv.conf'), `nameserver ${address}\n`);
   }
-  const [program = '', ...before] = command;
   const flags = [
     ...['--keep-in-foreground', '--conf-file=/dev/null', '--user=', '--pid-file='],
     ...[`--listen-address=${address}`, '--bind-interfaces', '--no-resolv', '--local=/test/'],
     ...['--no-hosts', '--no-round-robin'],
   ];
-  let server: ChildProcess | undefined;
-  const stop = async (): Promise<void> => {
-    if (server === undefined || server.exitCode !== null || server.signalCode !== null) return;
-    const exited = once(server, 'exit');
-    server.kill('SIGKILL');
-    await exited;
-  };
-  t.after(stop);
+  let server: NodeProcess | undefined;
   return {
     async setAddresses(host, addresses) {
-      await stop();
+      await server?.end('SIGKILL');
       const records = addresses.map((each) => `--host-record=${host},${each}`);
-      server = spawn(program, [...before, 'dnsmasq', ...flags, ...records], {
-        env: { ...process.env, PATH: `${process.env.PATH ?? ''}:/usr/sbin` },
-        stdio: ['ignore', 'inherit', 'inherit'],
-      });
+      const env = { PATH: `${process.env.PATH ?? ''}:/usr/sbin` };
+      server = new NodeProcess(['dnsmasq', ...flags, ...records], { t, command, env });
       const wanted = [...addresses].sort().join();
       let found: readonly string[] = [];
-      await until(`${host} has the addresses ${wanted}`, () => {
-        assert.equal(server?.exitCode, null, 'dnsmasq runs');
+      await server.until(`${host} has the addresses ${wanted}`, () => {
         found = machine
           .run(`node -e ${lookupScript(host)}`)
           .trim()

@@ -28,6 +28,19 @@ export async function freePorts(count: number): Promise<readonly number[]> {
   return ports;
 }
 
+/** A free loopback address for each node. */
+export async function freeMembers(nodeIds: readonly string[]): Promise<Record<string, string>> {
+  const ports = await freePorts(nodeIds.length);
+  return Object.fromEntries(nodeIds.map((nodeId, at) => [nodeId, `127.0.0.1:${ports[at]}`]));
+}
+
+/** The value of `--members`. */
+export function memberList(members: Readonly<Record<string, string>>): string {
+  return Object.entries(members)
+    .map((member) => member.join('='))
+    .join();
+}
+
 /** A range belongs to the process that listens at its first port. */
 async function claimRange(): Promise<number> {
   for (let tries = 0; tries < rangeCount; tries++) {

@@ -3,8 +3,7 @@
 // Slow: it waits for real time-outs of networks.
 
 import assert from 'node:assert/strict';
-import { type ChildProcess, spawn } from 'node:child_process';
-import { once } from 'node:events';
+import type { ChildProcess } from 'node:child_process';
 import { type TestContext, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { must } from '../../src/base/assert.ts';
@@ -16,6 +15,7 @@ import type {
 import { testCertificates } from '../support/certificates.ts';
 import { startNameServer } from '../support/name-server.ts';
 import { type Namespace, networkNamespaces } from '../support/network-namespaces.ts';
+import { NodeProcess } from '../support/node-process.ts';
 import { until } from '../support/until.ts';
 
 const fixture = fileURLToPath(new URL('../fixtures/transport-node.ts', import.meta.url));
@@ -33,7 +33,7 @@ interface RunningTransport {
   tell(order: TransportNodeOrder): void;
   /** Looks after its connections so far. */
   turns(): Promise<number>;
-  kill(): Promise<void>;
+  kill(): Promise<unknown>;
 }
 
 async function startTransport(
@@ -41,27 +41,17 @@ async function startTransport(
   options: TransportNodeOptions,
   machine?: Namespace,
 ): Promise<RunningTransport> {
-  const line = [...(machine?.command ?? []), process.execPath, fixture, JSON.stringify(options)];
-  const [command = '', ...rest] = line;
-  const child = spawn(command, rest, { stdio: ['ignore', 'inherit', 'inherit', 'ipc'] });
+  const command = [...(machine?.command ?? []), process.execPath];
+  const node = new NodeProcess([fixture, JSON.stringify(options)], { t, command, ipc: true });
+  const { child } = node;
   const reports: TransportNodeReport[] = [];
   child.on('message', (said: TransportNodeReport) => reports.push(said));
   const of = <Kind extends TransportNodeReport['kind']>(kind: Kind): Report<Kind>[] =>
     reports.filter((said): said is Report<Kind> => said.kind === kind);
-  const kill = async (): Promise<void> => {
-    if (child.exitCode !== null || child.signalCode !== null) return;
-    const exited = once(child, 'exit');
-    child.kill('SIGKILL');
-    await exited;
-  };
-  t.after(kill);
-  await until(`${options.nodeId} listens`, () => {
-    assert.equal(child.exitCode, null, `${options.nodeId} ended`);
-    return of('open').length === 1;
-  });
+  const { endpoint } = await node.until(`${options.nodeId} listens`, () => of('open')[0]);
   return {
     child,
-    endpoint: must(of('open')[0], 'it listens').endpoint,
+    endpoint,
     get reachable() {
       return of('reachable');
     },
@@ -69,10 +59,9 @@ async function startTransport(
     async turns() {
       const before = of('turns').length;
       child.send({ kind: 'count' } satisfies TransportNodeOrder);
-      await until('it counts', () => of('turns').length > before);
-      return must(of('turns').at(-1), 'it counted').turns;
+      return (await node.until('it counts', () => of('turns')[before])).turns;
     },
-    kill,
+    kill: () => node.end('SIGKILL'),
   };
 }
 

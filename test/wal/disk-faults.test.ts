@@ -24,18 +24,11 @@ import { rocksdbWal } from '../../src/wal/rocksdb.ts';
 import { segmentFormat, segmentWal } from '../../src/wal/segment.ts';
 import { sqliteWal } from '../../src/wal/sqlite.ts';
 import { walWriterBatch } from '../fixtures/wal-writer.ts';
-import { type ServerPlace, ServersInProcess } from '../server/in-process.ts';
-import {
-  allReady,
-  assertKeys,
-  type NodeProcess,
-  openProcesses,
-  writeKeys,
-} from '../server/node-process.ts';
-import { isReady, type StatusJson, statusOf } from '../server/support.ts';
+import { assertKeys, type StatusJson, statusOf, writeKeys } from '../server/support.ts';
 import { exhaustQuota, smallDisk, traceSyncs } from '../support/disk-faults.ts';
-import { freePorts } from '../support/ports.ts';
-import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { type NodeProcess, openProcesses } from '../support/node-process.ts';
+import { allReady, type ServerPlace } from '../support/ready.ts';
+import { realNodes } from '../support/real-nodes.ts';
 import { onlyInSoak } from '../support/test-size.ts';
 import { until } from '../support/until.ts';
 
@@ -295,19 +288,12 @@ for (const { wal, reserveMebibytes } of engines) {
     async (t) => {
       const disk = smallDisk(t, diskMebibytes);
       if (disk === undefined) return;
-      const directory = temporaryDirectory(t);
-      await using servers = new ServersInProcess();
-      const nodeIds = ['a', 'b', 'c'];
-      const ports = await freePorts(nodeIds.length);
-      const members = nodeIds.map((id, at) => `${id}=127.0.0.1:${ports[at]}`).join();
-      const nodes = await Promise.all(
-        nodeIds.map((id) => {
-          const data = join(id === 'a' ? disk.path : directory, id);
-          return servers.open(id, { members, wal, data, http: '127.0.0.1:0', partitions: '3' });
-        }),
-      );
+      await using servers = await realNodes(['a', 'b', 'c']);
+      const nodes = await servers.form((id) => {
+        const data = id === 'a' ? join(disk.path, id) : servers.at(id);
+        return servers.serveFlags(id, { wal, data, partitions: '3' });
+      });
       const [a, b] = nodes as unknown as readonly [ServerPlace, ServerPlace];
-      for (const { url } of nodes) await until(`${url} is ready`, () => isReady(url));
       await writeKeys(a, 'before', 20);
       await lead(a, nodes);
       disk.fill(fullBytes);

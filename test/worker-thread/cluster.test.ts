@@ -19,13 +19,13 @@ import {
 import { openRecipes, recipeMachine } from '../../src/recipes/index.ts';
 import { socketTransport } from '../../src/transport/socket.ts';
 import { durableWal } from '../../src/wal/durable.ts';
-import { freePorts } from '../support/ports.ts';
+import { freeMembers } from '../support/ports.ts';
+import { allReady } from '../support/ready.ts';
 import { until } from '../support/until.ts';
 import { block, blockUntil, counts } from './machines.ts';
 
 const directory = mkdtempSync(path.join(tmpdir(), 'kommander-worker-'));
-const ports = await freePorts(3);
-const members = Object.fromEntries(['a', 'b', 'c'].map((id, at) => [id, `127.0.0.1:${ports[at]}`]));
+const members = await freeMembers(['a', 'b', 'c']);
 const recipesId = 2;
 const opening = Object.entries(members).map(([nodeId, listen]) =>
   openNode({
@@ -40,6 +40,7 @@ const opening = Object.entries(members).map(([nodeId, listen]) =>
   }),
 );
 const nodes = await Promise.all(opening);
+await allReady(nodes.map((node) => ({ node })));
 const [a, b, c] = nodes as [KommanderNode, KommanderNode, KommanderNode];
 after(async () => {
   await Promise.all(nodes.map((node) => node.close()));

@@ -2,11 +2,9 @@
 // Slow: none of its cases is quick.
 
 import assert from 'node:assert/strict';
-import { join } from 'node:path';
 import { test } from 'node:test';
-import { defineMachine, openNode } from '../../src/index.ts';
-import { freePorts } from '../support/ports.ts';
-import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { defineMachine } from '../../src/index.ts';
+import { realNodes } from '../support/real-nodes.ts';
 
 function counter(isFaulty: boolean) {
   return defineMachine({
@@ -17,28 +15,18 @@ function counter(isFaulty: boolean) {
 }
 
 test('a replica in a worker thread takes the state of the majority', async (t) => {
-  const directory = temporaryDirectory(t);
-  await using stack = new AsyncDisposableStack();
-  const members: Record<string, string> = {};
-  const ports = await freePorts(3);
-  for (const [at, nodeId] of ['a', 'b', 'c'].entries()) members[nodeId] = `127.0.0.1:${ports[at]}`;
+  const nodes = await realNodes(['a', 'b', 'c'], t);
   const [sound, faulty] = [counter(false), counter(true)];
   const rebuilt = Promise.withResolvers<void>();
-  const open = async (nodeId: string) => {
-    const node = await openNode({
-      nodeId,
-      members,
-      listen: members[nodeId] as string,
-      data: join(directory, nodeId),
+  await nodes.form((nodeId) =>
+    nodes.open(nodeId, {
       worker: nodeId === 'c',
       stateMachine: nodeId === 'c' ? faulty : sound,
       logger: ({ name }) => void (name === 'replica-rebuilt' && rebuilt.resolve()),
-    });
-    return stack.use(node);
-  };
-  const [a, , c] = await Promise.all([open('a'), open('b'), open('c')]);
+    }),
+  );
+  const [a, c] = [nodes.node('a'), nodes.node('c')];
   const patience = { timeoutMs: 60_000 };
-  await a.waitForLeader(1, patience);
   assert.equal(await a.service(sound).add(undefined, patience), 1);
   await rebuilt.promise;
   assert.equal(await c.partition(1, faulty).read((state) => state.count, patience), 1);

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { KommanderError } from '../../src/index.ts';
 import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
-import { portCluster } from '../support/port-cluster.ts';
+import { portCluster } from '../support/real-nodes.ts';
 import { reached, until, workflowCluster } from './support.ts';
 
 test('a worker that is cut off is aborted before another goes on, and writes nothing', async (t) => {

@@ -8,7 +8,7 @@ import { command, defineMachine, query } from '../../src/index.ts';
 import { recipeMachine } from '../../src/recipes/index.ts';
 import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
 import { runCommand } from '../support/command-line.ts';
-import { type PortCluster, portCluster, portTokens } from '../support/port-cluster.ts';
+import { portCluster, portTokens, type RealNodes } from '../support/real-nodes.ts';
 import { until } from '../support/until.ts';
 
 const byKey = { key: (key: string) => key };
@@ -34,10 +34,10 @@ const writer = 'a-token-that-may-write-all-keys-and-sign';
 const starter = 'the-token-that-starts-runs';
 const reader = 'the-token-that-awaits-runs';
 
-let cluster: PortCluster | undefined;
+let cluster: RealNodes | undefined;
 after(() => cluster?.[Symbol.asyncDispose]());
 // Opened by the first test that runs, because `npm test` leaves all of them out.
-async function opened(): Promise<PortCluster> {
+async function opened(): Promise<RealNodes> {
   const tokens = [
     portTokens.full,
     `${writer} write=*`,

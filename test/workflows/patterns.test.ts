@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { createClient, createToken } from '../../src/client/with-recipes.ts';
 import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
-import { portCluster, portTokens } from '../support/port-cluster.ts';
+import { portCluster, portTokens } from '../support/real-nodes.ts';
 import { bank, reached, sharedStage, until } from './support.ts';
 
 const stage = sharedStage();

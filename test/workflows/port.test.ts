@@ -9,9 +9,9 @@ import { createClient } from '../../src/client/with-recipes.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
 import { openServer } from '../../src/server/serve/serve.ts';
 import { defineWorkflow, openWorkflows } from '../../src/workflows/index.ts';
-import { serveOptions } from '../server/support.ts';
 import { runCommand } from '../support/command-line.ts';
 import { freePorts } from '../support/ports.ts';
+import { readyServer } from '../support/real-nodes.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 const source = `
@@ -24,12 +24,8 @@ export const order = defineWorkflow('order', async (flow, count) => {
 test('a served file runs its workflows, and a client runs others', async (t) => {
   const machines = join(temporaryDirectory(t), 'shop.mjs');
   await writeFile(machines, source);
-  const members = { a: `127.0.0.1:${(await freePorts(1))[0]}` };
-  const server = await openServer(
-    serveOptions('a', members, { machines, partitions: 1 }),
-    () => {},
-  );
-  const url = `http://${server.http}`;
+  const server = await readyServer({ machines, partitions: 1 });
+  const { url } = server;
   const client = createClient({ urls: [url] });
   const flows = openWorkflows(client);
   t.after(async () => {

@@ -9,7 +9,7 @@ import { systemClock } from '../../src/index.ts';
 import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
 import { errorOf, isBug, problemLimits, problemOf } from '../../src/workflows/problems.ts';
 import { Reporter, warningLimits } from '../../src/workflows/worker/error-reports.ts';
-import { portCluster, portTokens } from '../support/port-cluster.ts';
+import { portCluster, portTokens } from '../support/real-nodes.ts';
 import { until } from '../support/until.ts';
 import { reached, sharedStage } from './support.ts';
 

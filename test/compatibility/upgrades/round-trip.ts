@@ -5,14 +5,14 @@
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { ownGeneration } from '../../../src/base/release.ts';
 import { createClient } from '../../../src/client/with-recipes.ts';
 import type { UpgradeJson } from '../../../src/http/operators/json/upgrade.ts';
 import { features } from '../../../src/node/peers/features.ts';
-import { NodeProcess } from '../../server/node-process.ts';
-import { isReady, type StatusJson, statusOf } from '../../server/support.ts';
+import { type StatusJson, statusOf } from '../../server/support.ts';
+import { type NodeProcess, serveProcess } from '../../support/node-process.ts';
 import { freePorts } from '../../support/ports.ts';
+import { allReady } from '../../support/ready.ts';
 import { until } from '../../support/until.ts';
 import { assertStored, beginLoad, fillLog, type Load, type LoadOptions } from './load.ts';
 
@@ -91,7 +91,7 @@ export async function makeRoundTrip(trip: Trip): Promise<string> {
     return `${load.acknowledged.length} writes acknowledged, 0 lost, ${cluster.snapshotStarts} starts needed a snapshot, longest pause ${Math.round(load.pauseMsMax)} ms`;
   } finally {
     for (const [at, node] of cluster.started.entries()) {
-      if (!node.hasEnded) await node.end('SIGKILL');
+      await node.end('SIGKILL');
       writeFileSync(join(directory, `${at}-${node.nodeId}.log`), node.stderr);
     }
     await load?.end();
@@ -113,7 +113,7 @@ function start(cluster: Cluster, at: number, entry: string, more: string[] = [])
     ...(transport === undefined ? [] : ['--transport', transport]),
     ...['--data', join(directory, nodeId), '--wal', engine, '--checkpoint-bytes', '65536'],
   ];
-  const node = new NodeProcess(nodeId, address(nodeIds.length + at), [...flags, ...more], entry);
+  const node = serveProcess(nodeId, address(nodeIds.length + at), [...flags, ...more], { entry });
   cluster.started.push(node);
   if (entry === cluster.present) cluster.upgraded.add(node);
   return node;
@@ -160,16 +160,6 @@ async function outrun(running: readonly NodeProcess[]): Promise<boolean> {
     ({ role, compactedIndex }, at) =>
       role === 'leader' && compactedIndex > (before[at]?.lastIndex ?? Infinity),
   );
-}
-
-/** Asks seldom, to leave the processors to the nodes. */
-async function allReady(nodes: readonly NodeProcess[]): Promise<void> {
-  for (const node of nodes) {
-    await until(`${node.nodeId} is ready`, async () => {
-      assert.ok(!node.hasEnded, `${node.nodeId} has ended: ${node.stderr}`);
-      return (node.stdout !== '' && (await isReady(node.url))) || sleep(pollMs, false);
-    });
-  }
 }
 
 function awaitWrites({ acknowledged }: Load): Promise<void> {

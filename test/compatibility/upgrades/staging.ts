@@ -8,11 +8,10 @@ import { must } from '../../../src/base/assert.ts';
 import { type Client, createClient } from '../../../src/client/with-recipes.ts';
 import { restoreBackup } from '../../../src/index.ts';
 import type { ServeOptions } from '../../../src/server/options/serve.ts';
-import { openServer, type Server } from '../../../src/server/serve/serve.ts';
+import type { Server } from '../../../src/server/serve/serve.ts';
 import { durableWal } from '../../../src/wal/durable.ts';
-import { isReady, serveOptions } from '../../server/support.ts';
-import { freePorts } from '../../support/ports.ts';
-import { until } from '../../support/until.ts';
+import { allReady } from '../../support/ready.ts';
+import { realNodes } from '../../support/real-nodes.ts';
 import { patient } from './openings.ts';
 
 /**
@@ -20,8 +19,8 @@ import { patient } from './openings.ts';
  * machine, so connections between nodes fail unless they go to one of the new addresses.
  */
 export async function stage(t: TestContext, directory: string, nodeIds: readonly string[]) {
-  const ports = await freePorts(nodeIds.length);
-  const members = Object.fromEntries(nodeIds.map((id, at) => [id, `127.0.0.1:${ports[at]}`]));
+  const nodes = await realNodes(nodeIds, t);
+  const { members } = nodes;
   const own = new Set(Object.values(members));
   const connect: (...given: never[]) => Socket = Reflect.get(Socket.prototype, 'connect');
   t.mock.method(Socket.prototype, 'connect', function (this: Socket, ...given: unknown[]) {
@@ -34,10 +33,9 @@ export async function stage(t: TestContext, directory: string, nodeIds: readonly
   });
   async function open(nodeId: string, how: Partial<ServeOptions>): Promise<Server> {
     const store = { wal: undefined, data: join(directory, nodeId) };
-    const server = await openServer(serveOptions(nodeId, members, { ...store, ...how }), () => {});
-    t.after(() => server.close());
+    const server = await nodes.serve(nodeId, { ...store, ...how });
     own.add(server.http);
-    await until(`${nodeId} is ready`, () => isReady(`http://${server.http}`));
+    await allReady([server]);
     return server;
   }
   /** Opens a cluster of this node alone, from the backup. */

@@ -13,7 +13,7 @@ import { sqlDriver } from '../../../src/sqlite/index.ts';
 import { durableWal } from '../../../src/wal/durable.ts';
 import { openWorkflows, workflowMachine } from '../../../src/workflows/index.ts';
 import type { AnyService } from '../../frozen/project.ts';
-import { eventually } from '../../server/support.ts';
+import { until } from '../../support/until.ts';
 import { basketsOf } from './baskets.ts';
 import { byId, call, loadProject } from './frozen-projects.ts';
 import { expectedIn, openStored, patient } from './openings.ts';
@@ -126,7 +126,7 @@ async function contentsOf(node: KommanderNode, { shop, tally, logins }: Frozen):
 async function assertServices(node: KommanderNode, frozen: Frozen, moment: Moment): Promise<void> {
   const { sales, tally, users, people, seeds, stages, answers } = moment;
   const wanted = byId([...sales, ...stages.map((stage) => ({ id: `${stage} soon` }))]);
-  await eventually('the timers and messages have run', async () => {
+  await until('the timers and messages have run', async () => {
     const { ids } = (await call(node, frozen.tally, 'all')) as Contents['tally'];
     return ids.length >= wanted.length;
   });

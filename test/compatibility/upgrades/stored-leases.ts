@@ -8,7 +8,7 @@ import { must } from '../../../src/base/assert.ts';
 import type { Client, Transaction } from '../../../src/client/with-recipes.ts';
 import type { Server } from '../../../src/server/serve/serve.ts';
 import { systemClock } from '../../../src/time/system-clock.ts';
-import { eventually } from '../../server/support.ts';
+import { until } from '../../support/until.ts';
 import {
   aMonthLater,
   anHourLater,
@@ -129,7 +129,7 @@ async function assertExpired(
   const kept = expected.keys.filter(({ key }) => !opening.isOver(key));
   for (const client of servers.map(clientOf)) {
     const haveExpired = async () => (await keysOf(client, 'linearizable')).length <= kept.length;
-    await eventually('the keys have expired', haveExpired);
+    await until('the keys have expired', haveExpired);
     assert.deepEqual(await keysOf(client, 'local'), kept, 'the keys');
   }
   const server = must(servers[0], 'a cluster has a node');

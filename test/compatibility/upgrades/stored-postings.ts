@@ -9,7 +9,7 @@ import { must } from '../../../src/base/assert.ts';
 import { type KommanderNode, restoreBackup } from '../../../src/index.ts';
 import { durableWal } from '../../../src/wal/durable.ts';
 import { openWorkflows } from '../../../src/workflows/index.ts';
-import { eventually } from '../../server/support.ts';
+import { until } from '../../support/until.ts';
 import { expectedIn, openStored, patient } from './openings.ts';
 import { applicationOf, type Bank, type Posting, plain } from './postings.ts';
 
@@ -101,7 +101,7 @@ async function assertPostings(
   const wanted = [...namesIn(postings), ...last, ...added];
   const allOf = (bank: Bank) => node.service(banks[bank]).all(undefined, patient);
   let found = postings;
-  await eventually('the messages and timers have run', async () => {
+  await until('the messages and timers have run', async () => {
     const [memory, sqlite] = [await allOf('memory'), await allOf('sqlite')];
     found = { memory, sqlite, archive: await allOf('archive') };
     return namesIn(found).length >= wanted.length;

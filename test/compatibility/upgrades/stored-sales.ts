@@ -14,7 +14,7 @@ import { type KommanderNode, restoreBackup } from '../../../src/index.ts';
 import { durableWal } from '../../../src/wal/durable.ts';
 import { openWorkflows, type Workflows } from '../../../src/workflows/index.ts';
 import type { AnyService } from '../../frozen/project.ts';
-import { eventually } from '../../server/support.ts';
+import { until } from '../../support/until.ts';
 import { byId, call, loadProject } from './frozen-projects.ts';
 import { expectedIn, openStored, patient } from './openings.ts';
 import { plain } from './postings.ts';
@@ -143,7 +143,7 @@ async function assertServices(
   const { shop, tally } = application;
   const timed = stages.map((stage) => ({ id: `${stage} soon` }));
   const wanted = byId([...sales, ...timed]);
-  await eventually('the timers and messages have run', async () => {
+  await until('the timers and messages have run', async () => {
     const { ids } = (await call(node, tally, 'all')) as { ids: string[] };
     return ids.length >= wanted.length;
   });

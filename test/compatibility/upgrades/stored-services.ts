@@ -21,7 +21,7 @@ import {
 } from '../../../src/recipes/index.ts';
 import { memoryNetwork } from '../../../src/transport/memory.ts';
 import { durableWal } from '../../../src/wal/durable.ts';
-import { eventually } from '../../server/support.ts';
+import { until } from '../../support/until.ts';
 import {
   type Booking,
   byId,
@@ -186,7 +186,7 @@ async function assertBookings(
   for (const node of nodes) {
     const { all } = node.service(services[kind]);
     const haveFired = async () => (await all(undefined, patient)).length <= kept.length;
-    await eventually(`the timers in ${kind} have fired`, haveFired);
+    await until(`the timers in ${kind} have fired`, haveFired);
     const found = await all(undefined, { consistency: 'local' });
     assert.deepEqual(found, kept, `the bookings in ${kind} at ${node.nodeId}`);
   }
@@ -282,7 +282,7 @@ async function assertEntriesAndJobs(
 ): Promise<void> {
   const kept = expected.entries.filter(({ key }) => !opening.isOver(key));
   const entries = () => recipes.map('settings').entries(patient);
-  await eventually('the entries have expired', async () => (await entries()).length <= kept.length);
+  await until('the entries have expired', async () => (await entries()).length <= kept.length);
   assert.partialDeepStrictEqual(await entries(), kept, 'the map');
   await assertJobs(recipes.queue('mails', { leaseMs: 120_000 }), expected.jobs, opening);
 }
@@ -294,7 +294,7 @@ async function assertMissedRuns(recipes: Recipes): Promise<void> {
     recipes.schedule(name, '30 6 * * *', ({ dueMs }) => runs.push(dueMs), {
       timeZone: 'Asia/Tokyo',
     });
-    await eventually(`${name} has run`, () => runs.length > 0);
+    await until(`${name} has run`, () => runs.length > 0);
     assert.deepEqual(runs, [Date.UTC(2027, 1, 2, 21, 30)], `the runs of ${name}`);
   }
 }

@@ -3,7 +3,7 @@
 // Slow: it installs Better Auth and Vitest once, and runs hundreds of their tests.
 
 import assert from 'node:assert/strict';
-import { type ChildProcess, execFile, fork } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { hash } from 'node:crypto';
 import { once } from 'node:events';
 import { copyFileSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -12,7 +12,7 @@ import { join } from 'node:path';
 import process from 'node:process';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
-import { must } from '../../../src/base/assert.ts';
+import { NodeProcess } from '../../support/node-process.ts';
 import { root } from '../../support/pages.ts';
 import { freePorts } from '../../support/ports.ts';
 import { stepsOf } from '../../support/steps.ts';
@@ -71,37 +71,29 @@ async function runSuites(t: TestContext, cwd: string, plan: object): Promise<str
 type Cluster = Awaited<ReturnType<typeof startCluster>>;
 
 async function startCluster(t: TestContext, schemaFile: string) {
-  const children = new Map<string, ChildProcess>();
-  async function kill(nodeId: string): Promise<void> {
-    const child = children.get(nodeId);
-    if (child?.kill('SIGKILL')) await once(child, 'exit');
-  }
-  t.after(() => Promise.all(ids.map(kill)));
+  const nodes = new Map<string, NodeProcess>();
   const directory = temporaryDirectory(t);
   const addresses = (await freePorts(2 * ids.length)).map((port) => `127.0.0.1:${port}`);
   const members = Object.fromEntries(ids.map((id, at) => [id, addresses[ids.length + at]]));
   async function start(nodeId: string): Promise<void> {
     const http = { listen: addresses[ids.indexOf(nodeId)] };
     const options = JSON.stringify({ nodeId, members, http, data: join(directory, nodeId) });
-    const child = fork(join(import.meta.dirname, 'node.ts'), [schemaFile, options], {
-      execArgv: [],
-    });
-    children.set(nodeId, child);
-    await once(child, 'message', { signal: t.signal });
+    const words = [join(import.meta.dirname, 'node.ts'), schemaFile, options];
+    const node = new NodeProcess(words, { t, ipc: true });
+    nodes.set(nodeId, node);
+    await node.message();
   }
   await Promise.all(ids.map(start));
   const urls = addresses.slice(0, ids.length).map((address) => `http://${address}`);
   async function killLeader(service: string): Promise<void> {
-    let leader: string | undefined;
-    await until(`${service} has a leader`, async () => {
+    const leader = await until(`${service} has a leader`, async () => {
       const { partitions } = (await (await fetch(`${urls[0]}/v1/partitions`)).json()) as {
         partitions: { machine?: string; leader: string | null }[];
       };
-      leader = partitions.find(({ machine }) => machine === service)?.leader ?? undefined;
-      return leader !== undefined;
+      return partitions.find(({ machine }) => machine === service)?.leader;
     });
-    await kill(must(leader, 'it was found'));
-    await start(must(leader, 'it was found'));
+    await nodes.get(leader)?.end('SIGKILL');
+    await start(leader);
   }
   return { urls, killLeader };
 }

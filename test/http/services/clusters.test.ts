@@ -11,7 +11,7 @@ import { z } from 'zod';
 import { installedCommand } from '../../../scripts/installed-command.ts';
 import { createClient } from '../../../src/client/with-recipes.ts';
 import { command, defineMachine, openNode } from '../../../src/index.ts';
-import { openProcesses } from '../../server/node-process.ts';
+import { openProcesses } from '../../support/node-process.ts';
 import { complaintsOfCompiler, inDirectory, root, runProgram } from '../../support/pages.ts';
 import { until } from '../../support/until.ts';
 import { shop } from './shop.ts';

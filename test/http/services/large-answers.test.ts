@@ -2,12 +2,11 @@
 // Slow: it fills the heap of a process.
 
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
 import path from 'node:path';
 import process from 'node:process';
 import { test } from 'node:test';
 import { createClient } from '../../../src/client/with-recipes.ts';
+import { NodeProcess } from '../../support/node-process.ts';
 import { inDirectory } from '../../support/pages.ts';
 import type { Reports } from '../../support/reporting-node.ts';
 
@@ -18,12 +17,11 @@ const endless = 1e12;
 test('a result that does not fit into the heap is refused, and the next one is answered', (t) =>
   inDirectory(async (directory) => {
     const flags = ['--max-old-space-size=96', '--max-semi-space-size=2', program, directory];
-    const child = spawn(process.execPath, flags, { stdio: ['ignore', 'pipe', 'ignore'] });
+    await using node = new NodeProcess(flags, { t, command: [process.execPath] });
     const ended = new AbortController();
-    const exited = once(child, 'exit').then(() => ended.abort());
-    t.after(() => child.kill('SIGKILL'));
+    node.child.once('exit', () => ended.abort());
     const options = { signal: ended.signal };
-    const url = String((await once(child.stdout, 'data', options))[0]).trim();
+    const url = await node.until('it prints its URL', () => node.stdout.trim());
     const reports = createClient({ urls: [url], timeoutMs: 300_000 }).service<Reports>('reports');
     const quotes = `replace(hex(zeroblob(500)), '0', '"') || i AS body`;
     for (const [name, columns, count] of [
@@ -47,6 +45,4 @@ test('a result that does not fit into the heap is refused, and the next one is a
       code: 'REQUEST_REFUSED',
       message: /does not fit/,
     });
-    child.kill('SIGKILL');
-    await exited;
   }));

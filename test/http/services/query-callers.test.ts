@@ -15,8 +15,7 @@ import {
 } from '../../../src/http/services/access.ts';
 import * as library from '../../../src/index.ts';
 import { type Database, sqlite } from '../../../src/sqlite/index.ts';
-import { portCluster } from '../../support/port-cluster.ts';
-import { freePorts } from '../../support/ports.ts';
+import { portCluster, realNodes } from '../../support/real-nodes.ts';
 import { linkPackages, unpackCommit } from '../../support/release-files.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 import { fullToken } from './support.ts';
@@ -191,22 +190,16 @@ test("a stream whose credentials come to name another caller gets no more of the
 });
 
 test('beside release 0.5.0, only a query that reads its caller is refused', async (t) => {
-  const opened: library.KommanderNode[] = [];
-  t.after(() => Promise.all(opened.map((node) => node.close())));
   const directory = temporaryDirectory(t);
   const released = join(directory, 'released');
   mkdirSync(released);
   unpackCommit('9068625', released);
   linkPackages('9068625', released);
   const old = (await import(pathToFileURL(join(released, 'src/index.ts')).href)) as typeof library;
-  const ports = await freePorts(3);
-  const ids = ['old', 'asking', 'new'];
-  const members = Object.fromEntries(ids.map((id, at) => [id, `127.0.0.1:${ports[at]}`]));
+  const nodes = await realNodes(['old', 'asking', 'new'], t);
   const start = async (nodeId: string, release: typeof library) => {
     const machines = { boards: boardsOf(release) };
-    const data = join(directory, nodeId);
-    const node = await release.openNode({ nodeId, members, data, machines, logger: () => {} });
-    opened.push(node);
+    const node = await nodes.open(nodeId, { machines }, release.openNode);
     return { node, machine: machines.boards, service: node.service(machines.boards) };
   };
   const [earlier, asking, { node, machine, service }] = await Promise.all([

@@ -20,7 +20,7 @@ import { memoryLimits } from '../../../src/sqlite/queries/memory.ts';
 import { queryLimits } from '../../../src/sqlite/queries/moved-query.ts';
 import { Session } from '../../../src/sqlite/queries/session.ts';
 import { walLimits } from '../../../src/sqlite/write-ahead-log.ts';
-import { type PortCluster, portCluster, portTokens } from '../../support/port-cluster.ts';
+import { portCluster, portTokens, type RealNodes } from '../../support/real-nodes.ts';
 import { until } from '../../support/until.ts';
 
 const numbers = 'WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)';
@@ -61,11 +61,11 @@ const bank = defineMachine({
 const events: ObservedEvent[] = [];
 const stateDirectory = mkdtempSync(path.join(tmpdir(), 'kommander-slow-'));
 const usualSliceMs = guardLimits.sliceMs;
-let cluster: PortCluster;
+let cluster: RealNodes;
 /** Node a has the replica, b has none and asks a, and c has its node in a worker thread. */
 const on = (nodeId: 'a' | 'b' | 'c') =>
   (nodeId === 'c' ? threaded : cluster).node(nodeId).service(bank);
-let threaded: PortCluster;
+let threaded: RealNodes;
 const patient = { timeoutMs: 60_000 };
 const isIdle = (): boolean => readers.runningCount === 0;
 

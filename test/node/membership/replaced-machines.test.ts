@@ -3,11 +3,8 @@
 // Slow: it takes about five minutes.
 
 import assert from 'node:assert/strict';
-import { type ChildProcess, spawn } from 'node:child_process';
-import { once } from 'node:events';
-import { openSync } from 'node:fs';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { must } from '../../../src/base/assert.ts';
@@ -15,9 +12,9 @@ import { type Random, seededRandom } from '../../../src/base/random.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import type { ReplacedNodeOptions, ReplacedNodeReport } from '../../fixtures/replaced-node.ts';
 import { type Namespace, networkNamespaces } from '../../support/network-namespaces.ts';
+import { NodeProcess } from '../../support/node-process.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 import { onlyInSoak, testSeed } from '../../support/test-size.ts';
-import { until } from '../../support/until.ts';
 
 const fixture = fileURLToPath(new URL('../../fixtures/replaced-node.ts', import.meta.url));
 const groupSize = 5;
@@ -26,11 +23,12 @@ const partitions = 4;
 interface Machine {
   readonly nodeId: string;
   readonly namespace: Namespace;
-  readonly child: ChildProcess;
+  readonly node: NodeProcess;
   readonly reports: Map<ReplacedNodeReport['kind'], ReplacedNodeReport>;
 }
 
 interface Group {
+  readonly t: TestContext;
   readonly directory: string;
   readonly freeNamespaces: Namespace[];
   /** The oldest first. */
@@ -50,13 +48,10 @@ function launch(group: Group): Machine {
     partitions,
     isFirst: group.launchCount <= groupSize,
   };
-  const [command = '', ...before] = namespace.command;
-  const log = openSync(join(group.directory, `${nodeId}.log`), 'a');
-  const child = spawn(command, [...before, process.execPath, fixture, JSON.stringify(options)], {
-    stdio: ['ignore', log, 'inherit', 'ipc'],
-  });
-  const machine: Machine = { nodeId, namespace, child, reports: new Map() };
-  child.on('message', (said: ReplacedNodeReport) => {
+  const setting = { t: group.t, command: [...namespace.command, process.execPath], ipc: true };
+  const node = new NodeProcess([fixture, JSON.stringify(options)], setting);
+  const machine: Machine = { nodeId, namespace, node, reports: new Map() };
+  node.child.on('message', (said: ReplacedNodeReport) => {
     machine.reports.set(said.kind, said);
     if (said.kind === 'written') group.acknowledged.push(said.text);
   });
@@ -64,19 +59,14 @@ function launch(group: Group): Machine {
   return machine;
 }
 
-function reportOf({ nodeId, child, reports }: Machine, kind: ReplacedNodeReport['kind']) {
-  return until(`${nodeId} reports: ${kind}`, () => {
-    assert.equal(child.exitCode ?? child.signalCode, null, `${nodeId} has ended by itself`);
-    return reports.get(kind);
-  });
+function reportOf({ nodeId, node, reports }: Machine, kind: ReplacedNodeReport['kind']) {
+  return node.until(`${nodeId} reports: ${kind}`, () => reports.get(kind));
 }
 
 async function terminateOldest(group: Group, signal: NodeJS.Signals): Promise<void> {
-  const { nodeId, child, namespace } = must(group.machines[0], 'the group has machines');
-  assert.equal(child.exitCode ?? child.signalCode, null, `${nodeId} has ended by itself`);
-  const exited = once(child, 'exit');
-  child.kill(signal);
-  await exited;
+  const { nodeId, node, namespace } = must(group.machines[0], 'the group has machines');
+  assert.ok(!node.hasEnded, `${nodeId} has ended by itself`);
+  await node.end(signal);
   group.machines.shift();
   group.freeNamespaces.push(namespace);
 }
@@ -141,6 +131,7 @@ test('all machines are replaced twice among faults, and no write is lost', optio
   const namespaces = networkNamespaces(t, { machines: groupSize + 2, programs: ['nft'] });
   if (namespaces === undefined) return;
   const group: Group = {
+    t,
     directory: temporaryDirectory(t),
     freeNamespaces: [...namespaces],
     machines: [],
@@ -149,9 +140,6 @@ test('all machines are replaced twice among faults, and no write is lost', optio
     isDisturbed: true,
   };
   const { machines, acknowledged } = group;
-  t.after(() => {
-    for (const { child } of machines) child.kill('SIGKILL');
-  });
   for (let count = 0; count < groupSize; count++) launch(group);
   for (const machine of machines) await reportOf(machine, 'ready');
 
@@ -168,11 +156,11 @@ test('all machines are replaced twice among faults, and no write is lost', optio
 
   for (const machine of machines) {
     await reportOf(machine, 'written');
-    machine.child.send('stop writing');
+    machine.node.child.send('stop writing');
   }
   for (const machine of machines) await reportOf(machine, 'quiet');
   for (const machine of machines) {
-    machine.child.send('state');
+    machine.node.child.send('state');
     const state = await reportOf(machine, 'state');
     assert.ok(state?.kind === 'state');
     const stored = new Set(state.texts);

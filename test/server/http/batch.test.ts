@@ -5,8 +5,8 @@ import { type TestContext, test } from 'node:test';
 import { batchLimits, type OutcomeLine } from '../../../src/client/protocol/batch.ts';
 import { createClient } from '../../../src/client/with-recipes.ts';
 import type { ServerApiOptions } from '../../../src/server/api.ts';
+import { singleServer } from '../../support/real-nodes.ts';
 import { type FakeService, fakeError, fakeService, openFakeApi } from '../fake-node.ts';
-import { singleServer } from '../in-process.ts';
 import { assertError } from './support.ts';
 
 const post = (url: string, body: unknown): Promise<Response> =>

@@ -8,10 +8,11 @@ import { test } from 'node:test';
 import { hashOfKey } from '../../../src/cluster/hash-ranges.ts';
 import { readServeOptions } from '../../../src/server/options/serve.ts';
 import { runCommand } from '../../support/command-line.ts';
+import { singleServer } from '../../support/real-nodes.ts';
+import { until } from '../../support/until.ts';
 import { expectWarnings } from '../../support/warnings.ts';
 import { fakeService, openFakeApi } from '../fake-node.ts';
-import { singleServer } from '../in-process.ts';
-import { assertError, openFixture, type RawClient, rawClient, until } from './support.ts';
+import { assertError, openFixture, type RawClient, rawClient } from './support.ts';
 
 function put(url: string, key?: string, sequence?: string): Promise<Response> {
   const headers = new Headers();

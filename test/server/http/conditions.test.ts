@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { conditionalWritesMax } from '../../../src/server/keys/routes/conditional-writes.ts';
 import { commandEntryType, encodeCommand } from '../../../src/server/keys/store/command.ts';
-import { singleServer } from '../in-process.ts';
+import { singleServer } from '../../support/real-nodes.ts';
 import { assertError, openFixture } from './support.ts';
 
 type Fields = Readonly<Record<string, string>>;

@@ -4,26 +4,20 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { fieldsIn } from '../../../src/client/protocol/answers.ts';
 import { createClient } from '../../../src/client/with-recipes.ts';
-import { openServer } from '../../../src/server/serve/serve.ts';
-import { freePorts } from '../../support/ports.ts';
+import { readyServer } from '../../support/real-nodes.ts';
 import { until } from '../../support/until.ts';
-import { isReady, serveOptions } from '../support.ts';
 
 const unknownLease = '1'.repeat(32);
 
 async function opened(t: TestContext) {
-  const members = { a: `127.0.0.1:${(await freePorts(1))[0]}` };
-  const server = await openServer(serveOptions('a', members, { partitions: 2 }), () => {});
-  t.after(() => server.close());
-  const url = `http://${server.http}`;
-  await until('the server is ready', () => isReady(url));
+  const { node, url } = await readyServer({ partitions: 2 }, t);
   async function send(line: string, headers = {}): Promise<unknown> {
     const [method = '', path] = line.split(' ');
     const response = await fetch(url + path, { method, headers });
     const { code, index } = fieldsIn(await response.text());
     return code ?? index;
   }
-  return { node: server.node, url, send, client: createClient({ urls: [url] }) };
+  return { node, url, send, client: createClient({ urls: [url] }) };
 }
 
 test('a repeated put gets its first answer, also when its lease has ended since (slow)', async (t) => {

@@ -11,24 +11,19 @@ import {
   isKommanderError,
   type WatchEvent,
 } from '../../../src/client/with-recipes.ts';
-import { openServer, type Server } from '../../../src/server/serve/serve.ts';
-import { freePorts } from '../../support/ports.ts';
-import { until } from '../../support/until.ts';
-import { isReady, serveOptions } from '../support.ts';
+import { type RealServer, readyServer } from '../../support/real-nodes.ts';
 
 const hourMs = 3_600_000;
 const unknownLease = '0'.repeat(32);
 
-let server: Server;
+let server: RealServer;
 let url: string;
 let client: Client;
 
 before(async () => {
-  const members = { a: `127.0.0.1:${(await freePorts(1))[0]}` };
-  server = await openServer(serveOptions('a', members, { partitions: 3 }), () => {});
-  url = `http://${server.http}`;
+  server = await readyServer({ partitions: 3 });
+  url = server.url;
   client = createClient({ urls: [url] });
-  await until('the server is ready', () => isReady(url));
 });
 
 after(() => server.close());

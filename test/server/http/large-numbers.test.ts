@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { precisionLossIn } from '../../../src/base/json-numbers.ts';
 import { defineMachine } from '../../../src/index.ts';
-import { singleServer } from '../in-process.ts';
+import { singleServer } from '../../support/real-nodes.ts';
 import { assertError } from './support.ts';
 
 const id = '1234567890123456789';

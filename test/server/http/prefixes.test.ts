@@ -12,11 +12,10 @@ import { operatorRoutes } from '../../../src/http/operators/routes.ts';
 import { parseTokens, prefixesMax } from '../../../src/http/token-lines.ts';
 import { recipeRoutes } from '../../../src/recipe-routes/routes.ts';
 import { serverGroups } from '../../../src/server/api.ts';
-import { openServer, type Server } from '../../../src/server/serve/serve.ts';
-import { freePorts } from '../../support/ports.ts';
+import type { Server } from '../../../src/server/serve/serve.ts';
+import { readyServer } from '../../support/real-nodes.ts';
 import { until } from '../../support/until.ts';
 import { expectWarnings } from '../../support/warnings.ts';
-import { isReady, serveOptions } from '../support.ts';
 
 /** These have names and counts, which read-only tokens may see too. */
 const lists = ['queues', 'locks', 'schedules', 'recipes'];
@@ -122,12 +121,7 @@ before(async (t) => {
   directory = mkdtempSync(join(tmpdir(), 'kommander-prefixes-'));
   const file = join(directory, 'tokens');
   writeFileSync(file, lines);
-  const members = { a: `127.0.0.1:${(await freePorts(1))[0]}` };
-  server = await openServer(
-    serveOptions('a', members, { partitions: 1, httpTokenFile: file }),
-    () => {},
-  );
-  await until('the server is ready', () => isReady(`http://${server.http}`));
+  server = await readyServer({ partitions: 1, httpTokenFile: file });
 });
 
 after(async () => {

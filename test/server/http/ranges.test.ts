@@ -7,26 +7,20 @@ import { keyValueLimits } from '../../../src/client/protocol/limits.ts';
 import { type Client, type Condition, createClient } from '../../../src/client/with-recipes.ts';
 import { importBytesMax, transactionBytesMax } from '../../../src/server/keys/routes/limits.ts';
 import { transactionItemsMax } from '../../../src/server/keys/store/extended-command.ts';
-import { openServer, type Server } from '../../../src/server/serve/serve.ts';
-import { freePorts } from '../../support/ports.ts';
-import { until } from '../../support/until.ts';
-import { isReady, serveOptions } from '../support.ts';
+import { type RealServer, readyServer } from '../../support/real-nodes.ts';
 import { assertError } from './support.ts';
 
 const hourMs = 3_600_000;
 const largest = new Uint8Array(keyValueLimits.valueBytesMax).fill(255);
 
-let server: Server;
+let server: RealServer;
 let url: string;
 let client: Client;
 
 before(async () => {
-  const members = { a: `127.0.0.1:${(await freePorts(1))[0]}` };
-  const options = serveOptions('a', members, { partitions: 3, keyRouting: 'prefix' });
-  server = await openServer(options, () => {});
-  url = `http://${server.http}`;
+  server = await readyServer({ partitions: 3, keyRouting: 'prefix' });
+  url = server.url;
   client = createClient({ urls: [url] });
-  await until('the server is ready', () => isReady(url));
 });
 
 after(() => server.close());

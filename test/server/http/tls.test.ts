@@ -1,7 +1,7 @@
 // The HTTP API over TLS: whom clients believe, whom the server believes, and who is told what.
 
 import assert from 'node:assert/strict';
-import { execFile, spawn } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { copyFileSync, readFileSync } from 'node:fs';
@@ -20,11 +20,13 @@ import type { HttpTlsOptions } from '../../../src/http/tls.ts';
 import { fingerprintOf } from '../../../src/net/tls/certificate-owner.ts';
 import type { ServerApi } from '../../../src/server/api.ts';
 import { writeSelfSigned } from '../../support/certificates.ts';
+import { entryFile } from '../../support/command-line.ts';
+import { NodeProcess } from '../../support/node-process.ts';
 import { freePorts } from '../../support/ports.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
+import { until } from '../../support/until.ts';
 import { fakeService, openFakeApi } from '../fake-node.ts';
-import { entryFile } from '../node-process.ts';
-import { rawClient, until } from './support.ts';
+import { rawClient } from './support.ts';
 
 async function certificates(t: TestContext, nodes: readonly string[] = ['a']): Promise<string> {
   const directory = temporaryDirectory(t);
@@ -195,17 +197,8 @@ test('a node whose both doors ask for certificates is asked by commands that hav
   const node = ['--node-id', 'a', '--members', `a=127.0.0.1:${port}`, '--wal', 'memory'];
   const security = ['--security', 'mtls', '--http-security', 'mtls', '--http', '127.0.0.1:0'];
   const flags = [...node, ...own, ...security, '--stop-with-parent'];
-  // A server refuses the KOMMANDER_ variables of a soak.
-  const env = { NODE_COMPILE_CACHE: process.env.NODE_COMPILE_CACHE };
-  const server = spawn(process.execPath, [entryFile, 'serve', ...flags], { env });
-  t.after(() => server.kill('SIGKILL'));
-  server.stderr.resume();
-  let printed = '';
-  for await (const text of server.stdout) {
-    printed += String(text);
-    if (printed.includes('\n')) break;
-  }
-  const url = / http=(https:\S+) /.exec(printed)?.[1] ?? assert.fail(printed);
+  const server = new NodeProcess([entryFile, 'serve', ...flags], { t });
+  const url = await server.until('it listens', () => / http=(https:\S+) /.exec(server.stdout)?.[1]);
   const client = filesIn(directory, 'client');
   const credentials = ['--certificate', client.certificateFile, '--key', client.keyFile];
   const command = [entryFile, 'status', '--http', url, '--ca', caFile];

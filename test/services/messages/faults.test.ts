@@ -8,7 +8,7 @@ import { command, defineMachine, query, unchecked } from '../../../src/index.ts'
 import { audit, bankIn, firstBalance } from '../../support/bank.ts';
 import { namedCluster } from '../../support/named-cluster.ts';
 import { electionMs, nodeCluster } from '../../support/node-cluster.ts';
-import { portCluster, portTokens } from '../../support/port-cluster.ts';
+import { portCluster, portTokens } from '../../support/real-nodes.ts';
 import { recoverInto, storesOf } from '../../support/recovered-cluster.ts';
 import { skipEverywhere } from '../../support/skipping.ts';
 
