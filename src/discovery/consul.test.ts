@@ -58,9 +58,7 @@ async function startConsul(token?: string): Promise<ConsulBackend> {
 
 registryRules('consul (slow)', false, () => startConsul());
 
-const limits = { timeout: 60_000 };
-
-test('consul: waiting for a change is one query that blocks', limits, async () => {
+test('consul: waiting for a change is one query that blocks', async () => {
   await using consul = await startConsul();
   await using a = await announced(consul, 'a', { ttlMs: 3_600_000 });
   await until(() => consul.server.blockedCount > 0);
@@ -68,7 +66,7 @@ test('consul: waiting for a change is one query that blocks', limits, async () =
   await a.knows({ b: endpointOf('b') });
 });
 
-test('consul: an instance that others see too says its address and port', limits, async () => {
+test('consul: an instance that others see too says its address and port', async () => {
   await using consul = await startConsul();
   await using _a = await announced(consul, 'a', { endpoint: '[fd00::1]:8101' });
   await until(() => consul.server.instances.has(idOf('a')));
@@ -76,7 +74,7 @@ test('consul: an instance that others see too says its address and port', limits
   assert.deepEqual([address, port], ['fd00::1', 8_101]);
 });
 
-test('consul: the id of an instance whose check is not passed is free', limits, async () => {
+test('consul: the id of an instance whose check is not passed is free', async () => {
   await using consul = await startConsul();
   const [former, present] = ['old.example:8101', 'new.example:8101'];
   const clock = virtualClock();
@@ -87,7 +85,7 @@ test('consul: the id of an instance whose check is not passed is free', limits, 
   assert.equal(a.events[0]?.name, 'registry-id-taken');
 });
 
-test('consul: two agents that register one id: the first one stays', limits, async () => {
+test('consul: two agents that register one id: the first one stays', async () => {
   await using consul = await startConsul();
   consul.server.register(service, 'at another agent', { nodeId: 'b', endpoint: endpointOf('b') });
   await using a = await announced(consul, 'a');
@@ -98,7 +96,7 @@ test('consul: two agents that register one id: the first one stays', limits, asy
   await a.knows({ b: endpointOf('b') });
 });
 
-test('consul: the token is sent, and without it the failure says so', limits, async () => {
+test('consul: the token is sent, and without it the failure says so', async () => {
   await using consul = await startConsul('secret');
   const withToken = (token: string) => ({
     ...consul,
@@ -112,29 +110,25 @@ test('consul: the token is sent, and without it the failure says so', limits, as
   assert.deepEqual(a.events, []);
 });
 
-test(
-  'consul: a token that may not read nodes is told which right it lacks (slow)',
-  limits,
-  async () => {
-    for (const [tellsOfFilter, name] of [
-      [true, 'registry-entries-hidden'],
-      [false, 'registry-entry-lost'],
-    ] as const) {
-      await using consul = await startConsul();
-      Object.assign(consul.server, { readsNodes: false, tellsOfFilter });
-      await using a = await announced(consul, 'a');
-      await until(() => a.events.length > 0);
-      assert.equal(a.events[0]?.name, name);
-      assert.match(JSON.stringify(a.events[0]?.fields), /token lacks node:read .*node_prefix/);
-      consul.server.readsNodes = true;
-      await using _b = await announced(consul, 'b');
-      await a.knows({ b: endpointOf('b') });
-      assert.equal(a.events.length, 1, 'it is said once');
-    }
-  },
-);
+test('consul: a token that may not read nodes is told which right it lacks (slow)', async () => {
+  for (const [tellsOfFilter, name] of [
+    [true, 'registry-entries-hidden'],
+    [false, 'registry-entry-lost'],
+  ] as const) {
+    await using consul = await startConsul();
+    Object.assign(consul.server, { readsNodes: false, tellsOfFilter });
+    await using a = await announced(consul, 'a');
+    await until(() => a.events.length > 0);
+    assert.equal(a.events[0]?.name, name);
+    assert.match(JSON.stringify(a.events[0]?.fields), /token lacks node:read .*node_prefix/);
+    consul.server.readsNodes = true;
+    await using _b = await announced(consul, 'b');
+    await a.knows({ b: endpointOf('b') });
+    assert.equal(a.events.length, 1, 'it is said once');
+  }
+});
 
-test('consul: a refusal says what is missing, and no secret (slow)', limits, async () => {
+test('consul: a refusal says what is missing, and no secret (slow)', async () => {
   for (const [status, text, message] of [
     [403, 'Permission denied', /service:write for the service, and node:read/],
     [403, 'ACL not found: t0ken', /ACL not found: …: it does not know the token/],

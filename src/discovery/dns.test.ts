@@ -19,7 +19,7 @@ import { systemClock } from '../time/system-clock.ts';
 import { type DnsDiscoveryOptions, dnsDiscovery } from './dns.ts';
 
 const skip = skipWithout('dnsmasq');
-const limits = { skip, timeout: 60_000 };
+const limits = { skip };
 const domain = 'raft.default.svc.cluster.test';
 const service = `_raft._tcp.${domain}`;
 
@@ -213,9 +213,7 @@ test('dns: a name that is not there at the start is found when it is', limits, a
   await nodes.knows([pod(0)]);
 });
 
-test('dns: a name server that says nothing is a failure, and close does not wait for it', {
-  timeout: 60_000,
-}, async () => {
+test('dns: a name server that says nothing is a failure, and close does not wait for it', async () => {
   const silent = createSocket('udp4');
   await new Promise<void>((resolve) => silent.bind(0, '127.0.0.1', resolve));
   try {

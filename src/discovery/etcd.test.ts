@@ -96,10 +96,7 @@ async function startEtcd(): Promise<EtcdBackend> {
 
 registryRules('etcd (slow)', skip, startEtcd);
 
-test('etcd: a lease that was revoked is replaced by another one (slow)', {
-  skip,
-  timeout: 60_000,
-}, async () => {
+test('etcd: a lease that was revoked is replaced by another one (slow)', { skip }, async () => {
   await using etcd = await startEtcd();
   await using a = await announced(etcd, 'a', { ttlMs: 3_000 });
   await until(async () => (await etcd.entries()).a !== undefined);
@@ -115,10 +112,7 @@ test('etcd: a lease that was revoked is replaced by another one (slow)', {
   assert.deepEqual(await leases(), []);
 });
 
-test('etcd: renewing a lease writes nothing that wakes the others (slow)', {
-  skip,
-  timeout: 60_000,
-}, async () => {
+test('etcd: renewing a lease writes nothing that wakes the others (slow)', { skip }, async () => {
   await using etcd = await startEtcd();
   await using a = await announced(etcd, 'a', { ttlMs: 1_000 });
   await a.knows({});
@@ -133,10 +127,7 @@ test('etcd: renewing a lease writes nothing that wakes the others (slow)', {
   assert.deepEqual(await etcd.entries(), { a: endpointOf('a') });
 });
 
-test('etcd: a change is heard of by the watch, without asking again (slow)', {
-  skip,
-  timeout: 60_000,
-}, async () => {
+test('etcd: a change is heard of by the watch, without asking again (slow)', { skip }, async () => {
   await using etcd = await startEtcd();
   // The renewals are 20 minutes apart, and nobody asks for 30 s without a change.
   await using a = await announced(etcd, 'a', { ttlMs: 3_600_000 });
@@ -147,10 +138,7 @@ test('etcd: a change is heard of by the watch, without asking again (slow)', {
   }
 });
 
-test('etcd: no more entries are read than are believed (slow)', {
-  skip,
-  timeout: 60_000,
-}, async () => {
+test('etcd: no more entries are read than are believed (slow)', { skip }, async () => {
   await using etcd = await startEtcd();
   for (let at = 0; at <= entriesMax; at += 100) {
     const success = Array.from({ length: 100 }, (_, offset) => ({
@@ -167,10 +155,7 @@ test('etcd: no more entries are read than are believed (slow)', {
   assert.deepEqual(a.reports, []);
 });
 
-test('etcd: of several members the next one is asked when one fails', {
-  skip,
-  timeout: 60_000,
-}, async () => {
+test('etcd: of several members the next one is asked when one fails', { skip }, async () => {
   await using etcd = await startEtcd();
   const url = ['http://127.0.0.1:1', etcd.url];
   await using a = await announced({ ...etcd, discovery: () => etcdDiscovery({ url }) }, 'a');
@@ -180,7 +165,6 @@ test('etcd: of several members the next one is asked when one fails', {
 
 test('etcd: a user named in the URL is authenticated, again when the token is refused (slow)', {
   skip,
-  timeout: 60_000,
 }, async () => {
   await using etcd = await startEtcd();
   await etcd.call('/v3/auth/user/add', { name: 'root', password: 'correct horse' });
@@ -216,10 +200,7 @@ test('etcd: a user named in the URL is authenticated, again when the token is re
   assert.ok(a.events.every(({ name }) => name !== 'registry-failing'));
 });
 
-test('etcd: without its gateway it says which setting is missing', {
-  skip,
-  timeout: 60_000,
-}, async () => {
+test('etcd: without its gateway it says which setting is missing', { skip }, async () => {
   await using server = await startServer({
     ...etcdCommand,
     // etcd 3.4 has the gateway off when it has a configuration file.

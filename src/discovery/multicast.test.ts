@@ -112,9 +112,7 @@ async function listener(t: TestContext, options: MulticastOptions = {}): Promise
 }
 
 async function received(discovery: MulticastDiscovery, count: number): Promise<void> {
-  while (discovery.stats().receivedCount < count) {
-    await new Promise((resolve) => setTimeout(resolve, 2));
-  }
+  await until(() => discovery.stats().receivedCount >= count);
 }
 
 function textOf(nodes: readonly DiscoveredNode[]): string {

@@ -80,10 +80,7 @@ async function startRedis(how = redisCommand): Promise<RedisBackend> {
 
 registryRules('redis (slow)', skip, () => startRedis());
 
-test('redis: keys of other types, and what is no text, are left out (slow)', {
-  skip,
-  timeout: 60_000,
-}, async () => {
+test('redis: keys of other types, and what is no text, are left out (slow)', { skip }, async () => {
   await using redis = await startRedis();
   await redis.command('LPUSH', nodeKey('list'), 'a list');
   await redis.command('SADD', indexKey, 'list', 'no node id', 'x'.repeat(10_000));
@@ -99,10 +96,7 @@ test('redis: keys of other types, and what is no text, are left out (slow)', {
   );
 });
 
-test('redis: ids whose entries have expired leave the index (slow)', {
-  skip,
-  timeout: 60_000,
-}, async () => {
+test('redis: ids whose entries have expired leave the index (slow)', { skip }, async () => {
   await using redis = await startRedis();
   await redis.command('SADD', indexKey, 'gone');
   await using a = await announced(redis, 'a');
@@ -110,10 +104,7 @@ test('redis: ids whose entries have expired leave the index (slow)', {
   await until(async () => String(await redis.command('SMEMBERS', indexKey)) === 'a');
 });
 
-test('redis: an index that is no set is a failure that says so (slow)', {
-  skip,
-  timeout: 60_000,
-}, async () => {
+test('redis: an index that is no set is a failure that says so (slow)', { skip }, async () => {
   await using redis = await startRedis();
   await redis.command('SET', indexKey, 'a text');
   await using a = await announced(redis, 'a');
@@ -126,10 +117,7 @@ test('redis: an index that is no set is a failure that says so (slow)', {
   await a.knows({});
 });
 
-test('redis: no more entries are read than are believed (slow)', {
-  skip,
-  timeout: 60_000,
-}, async () => {
+test('redis: no more entries are read than are believed (slow)', { skip }, async () => {
   await using redis = await startRedis();
   const fill = `for at = 1, ${2 * entriesMax} do
     redis.call('sadd', KEYS[1], 'n' .. at)
@@ -144,7 +132,6 @@ test('redis: no more entries are read than are believed (slow)', {
 
 test('redis: a wrong password is a failure that says so, without the password (slow)', {
   skip,
-  timeout: 60_000,
 }, async () => {
   await using redis = await startRedis();
   const wrong = {
@@ -161,7 +148,6 @@ test('redis: a wrong password is a failure that says so, without the password (s
 
 test('redis: the rights in the documentation are those that are needed, and no more (slow)', {
   skip,
-  timeout: 60_000,
 }, async () => {
   const guide = readFileSync(new URL('../../docs/operate/discovery.md', import.meta.url), 'utf8');
   const rule = /ACL SETUSER orders on >PASSWORD (.*)/.exec(guide)?.[1] ?? '';
@@ -193,7 +179,7 @@ test('redis: the rights in the documentation are those that are needed, and no m
   assert.deepEqual([...a.events, ...b.events], []);
 });
 
-test('redis: a refusal says what is missing (slow)', { skip, timeout: 60_000 }, async () => {
+test('redis: a refusal says what is missing (slow)', { skip }, async () => {
   await using redis = await startRedis();
   await redis.command('ACL', 'SETUSER', 'weak', 'on', '>weak', '+eval', '~*');
   const said = async (url: string): Promise<string> => {
@@ -256,7 +242,6 @@ async function meet(server: RedisBackend, other: RedisBackend): Promise<void> {
 
 test('redis: in a cluster the keys are written where they belong, also when they move (slow)', {
   skip,
-  timeout: 60_000,
 }, async () => {
   const clustered = {
     ...redisCommand,
@@ -322,7 +307,6 @@ test('redis: over TLS the server is told which name is meant, unless that is an 
 
 test('redis: of several servers the next one is asked when one fails (slow)', {
   skip,
-  timeout: 60_000,
 }, async () => {
   await using redis = await startRedis();
   const url = ['redis://127.0.0.1:1', redis.url];
@@ -333,7 +317,6 @@ test('redis: of several servers the next one is asked when one fails (slow)', {
 
 test('redis: a connection that hangs is left, and another one is made (slow)', {
   skip,
-  timeout: 60_000,
 }, async () => {
   await using redis = await startRedis();
   await using a = await announced(
@@ -347,9 +330,7 @@ test('redis: a connection that hangs is left, and another one is made (slow)', {
   await a.knows({ b: endpointOf('b') });
 });
 
-test('redis: a server that takes connections and says nothing is left, and tried again', {
-  timeout: 60_000,
-}, async () => {
+test('redis: a server that takes connections and says nothing is left, and tried again', async () => {
   let connectionCount = 0;
   const open = new Set<Socket>();
   const silent = createServer((socket) => {

@@ -35,13 +35,20 @@ interface RuleParts {
   readonly make?: typeof grpcTransport;
 }
 
+/** Long timers never fire, so that no rule is met by waiting one out. */
+const shortTimers: Clock = {
+  ...systemClock,
+  setTimer: (delayMs, callback) =>
+    systemClock.setTimer(delayMs, delayMs < 20_000 ? callback : () => {}),
+};
+
 function rule(
   name: string,
   options: NetworkTransportOptions,
   body: (bench: GrpcBench) => Promise<void>,
-  { clock = systemClock, make = grpcTransport }: RuleParts = {},
+  { clock = shortTimers, make = grpcTransport }: RuleParts = {},
 ): void {
-  test(name, { timeout: 20_000 }, async () => {
+  test(name, async () => {
     const transports: NetworkTransport[] = [];
     const bench = transportBench({
       make: () => {
@@ -532,7 +539,7 @@ streamRule('connections beyond the limit are refused', { inboundSessionsMax: 2 }
   await c.until(() => c.reachability.at(-1)?.isReachable === true);
 });
 
-test('a process can exit once its transports are closed (slow)', { timeout: 20_000 }, async () => {
+test('a process can exit once its transports are closed (slow)', async () => {
   const script = `
     import { grpcTransport } from '${import.meta.resolve('./grpc.ts')}';
     import { socketTransport } from '${import.meta.resolve('./socket.ts')}';

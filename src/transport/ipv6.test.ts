@@ -14,7 +14,7 @@ import { grpcTransport } from './grpc.ts';
 import { restTransport } from './rest.ts';
 import type { SecurityOptions } from './security/security-options.ts';
 
-const limits = { timeout: 20_000, skip: !hasIpv6 && 'this machine has no IPv6 address ::1' };
+const limits = { skip: !hasIpv6 && 'this machine has no IPv6 address ::1' };
 
 interface Kind {
   readonly makeTransport: typeof grpcTransport;

@@ -11,6 +11,7 @@ import { examplesText } from '../../src/cli/command.ts';
 import { batchCall } from '../../src/cli/running/batch-file.ts';
 import { imitatesWindows, likeWindows } from '../support/like-windows.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { waitMsMax } from '../support/until.ts';
 
 const sourceOf = (path: string): string =>
   JSON.stringify(new URL(`../../src/${path}`, import.meta.url));
@@ -44,7 +45,7 @@ function outputOf(folder: string, code: string, { hasConsole = false } = {}): st
   writeFileSync(join(folder, 'main.mjs'), head + code);
   const line = `exec ${shellWord(process.execPath)} main.mjs`;
   const env = { ...process.env, ...likeWindows, ComSpec: './cmd', SystemRoot: folder };
-  const options = { cwd: folder, env, encoding: 'utf8', timeout: 45_000 } as const;
+  const options = { cwd: folder, env, encoding: 'utf8', timeout: waitMsMax } as const;
   return hasConsole
     ? spawnSync('script', ['-qc', line, '/dev/null'], options).stdout
     : spawnSync('sh', ['-c', line], options).stdout;

@@ -78,11 +78,9 @@ function certificateFlags({ files }: OpenNode): readonly string[] {
 }
 
 const modes: readonly Mode[] = sized(['insecure', 'mtls'], ['insecure', 'tls', 'mtls']);
-const limits = { timeout: 60_000 };
 
 for (const mode of modes) {
   test(`curl reads the plain routes, however it speaks HTTP: ${mode}`, {
-    ...limits,
     skip: skipWithout('curl'),
   }, async (t) => {
     const node = await open(t, mode);
@@ -106,7 +104,7 @@ for (const mode of modes) {
     );
   });
 
-  test(`buf calls by reflection over gRPC, gRPC-web and Connect: ${mode}`, limits, async (t) => {
+  test(`buf calls by reflection over gRPC, gRPC-web and Connect: ${mode}`, async (t) => {
     const node = await open(t, mode);
     const buf = path.join(root, 'node_modules', '.bin', 'buf');
     for (const protocol of ['grpc', 'grpcweb', 'connect']) {
@@ -116,7 +114,7 @@ for (const mode of modes) {
     }
   });
 
-  test(`grpc-js calls a node: ${mode}`, limits, async (t) => {
+  test(`grpc-js calls a node: ${mode}`, async (t) => {
     const { endpoint, files } = await open(t, mode);
     const read = (file: string | undefined): Buffer | null =>
       file === undefined ? null : readFileSync(file);
@@ -127,7 +125,7 @@ for (const mode of modes) {
     assert.equal((members as { node_id: string }[])[0]?.node_id, 'a');
   });
 
-  test(`connect-node calls a node over HTTP/1.1 and HTTP/2: ${mode}`, limits, async (t) => {
+  test(`connect-node calls a node over HTTP/1.1 and HTTP/2: ${mode}`, async (t) => {
     const { url: baseUrl, files } = await open(t, mode);
     const nodeOptions = {
       ...(files && { ca: readFileSync(files.ca) }),

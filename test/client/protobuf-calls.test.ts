@@ -29,7 +29,6 @@ import { allReady } from '../support/ready.ts';
 import { skipWithout } from '../support/registry-servers.ts';
 
 const root = path.join(import.meta.dirname, '../..');
-const waiting = { timeout: 60_000 };
 
 interface Cluster extends AsyncDisposable {
   readonly nodes: readonly KommanderNode[];
@@ -91,95 +90,87 @@ function queryFor(key: string): Buffer {
   return Buffer.from(`\u0001${key}`);
 }
 
-test(
-  'a client made from the .proto writes through one node and reads on all (slow)',
-  waiting,
-  async () => {
-    await using cluster = await openCluster(['a', 'b', 'c']);
-    const leader = await must(cluster.nodes[0], 'a runs').waitForLeader(1);
-    const client = cluster.client();
-    const status = await client.call('Status');
-    assert.equal(plainJson(String(status.status_json)).nodeId, 'a');
-    const led = await client.call('Leader', { partition_id: 1 });
-    assert.deepEqual(led, { node_id: leader, endpoint: cluster.endpoints['abc'.indexOf(leader)] });
-    const members = (await client.call('Members')).members as { node_id: string }[];
-    assert.deepEqual(
-      members.map(({ node_id }) => node_id),
-      ['a', 'b', 'c'],
-    );
-    for (const [at, nodeId] of ['a', 'b', 'c'].entries()) {
-      const data = put('köy', `of ${nodeId}`);
-      const request = { partition_id: 1, type: commandEntryType, data };
-      const written = await callUntilTaken(cluster.client(at), 'Propose', request);
-      const { index } = written;
-      assert.equal(written.result_json, JSON.stringify({ outcome: 'applied', index }));
-      assert.ok(Number(index) > 0 && Number(written.term) > 0 && Number(written.timestamp) > 0);
-      for (const reader of [0, 1, 2]) {
-        const asked = { partition_id: 1, query: queryFor('köy') };
-        const read = await callUntilTaken(cluster.client(reader), 'Read', asked);
-        assert.deepEqual(
-          read.answer,
-          Buffer.from(`${String.fromCharCode(Number(index))}of ${nodeId}`),
-        );
-        assert.ok(Number(read.index) >= Number(index));
-      }
+test('a client made from the .proto writes through one node and reads on all (slow)', async () => {
+  await using cluster = await openCluster(['a', 'b', 'c']);
+  const leader = await must(cluster.nodes[0], 'a runs').waitForLeader(1);
+  const client = cluster.client();
+  const status = await client.call('Status');
+  assert.equal(plainJson(String(status.status_json)).nodeId, 'a');
+  const led = await client.call('Leader', { partition_id: 1 });
+  assert.deepEqual(led, { node_id: leader, endpoint: cluster.endpoints['abc'.indexOf(leader)] });
+  const members = (await client.call('Members')).members as { node_id: string }[];
+  assert.deepEqual(
+    members.map(({ node_id }) => node_id),
+    ['a', 'b', 'c'],
+  );
+  for (const [at, nodeId] of ['a', 'b', 'c'].entries()) {
+    const data = put('köy', `of ${nodeId}`);
+    const request = { partition_id: 1, type: commandEntryType, data };
+    const written = await callUntilTaken(cluster.client(at), 'Propose', request);
+    const { index } = written;
+    assert.equal(written.result_json, JSON.stringify({ outcome: 'applied', index }));
+    assert.ok(Number(index) > 0 && Number(written.term) > 0 && Number(written.timestamp) > 0);
+    for (const reader of [0, 1, 2]) {
+      const asked = { partition_id: 1, query: queryFor('köy') };
+      const read = await callUntilTaken(cluster.client(reader), 'Read', asked);
+      assert.deepEqual(
+        read.answer,
+        Buffer.from(`${String.fromCharCode(Number(index))}of ${nodeId}`),
+      );
+      assert.ok(Number(read.index) >= Number(index));
     }
-    const none = {
-      partition_id: 1,
-      query: queryFor('none'),
-      consistency: 'READ_CONSISTENCY_LOCAL',
-    };
-    assert.deepEqual((await client.call('Read', none)).answer, Buffer.alloc(0));
-    const lease = { ...none, consistency: 'READ_CONSISTENCY_LEASE' };
-    const bounded = { ...none, consistency: 'READ_CONSISTENCY_BOUNDED' };
-    for (const request of [lease, { ...bounded, max_staleness_ms: 0 }])
-      assert.deepEqual((await client.call('Read', request)).answer, Buffer.alloc(0));
-    await assert.rejects(client.call('Read', bounded), /a bounded read needs/);
-    await assert.rejects(client.call('Read', { ...lease, max_staleness_ms: 5 }), /not lease/);
-  },
-);
+  }
+  const none = {
+    partition_id: 1,
+    query: queryFor('none'),
+    consistency: 'READ_CONSISTENCY_LOCAL',
+  };
+  assert.deepEqual((await client.call('Read', none)).answer, Buffer.alloc(0));
+  const lease = { ...none, consistency: 'READ_CONSISTENCY_LEASE' };
+  const bounded = { ...none, consistency: 'READ_CONSISTENCY_BOUNDED' };
+  for (const request of [lease, { ...bounded, max_staleness_ms: 0 }])
+    assert.deepEqual((await client.call('Read', request)).answer, Buffer.alloc(0));
+  await assert.rejects(client.call('Read', bounded), /a bounded read needs/);
+  await assert.rejects(client.call('Read', { ...lease, max_staleness_ms: 5 }), /not lease/);
+});
 
-test(
-  'what is no command is refused before it reaches a log, and harms no replica (slow)',
-  waiting,
-  async () => {
-    await using cluster = await openCluster(['a', 'b', 'c']);
-    await must(cluster.nodes[0], 'a runs').waitForLeader(1);
-    const client = cluster.client();
-    const good = { partition_id: 1, type: commandEntryType, data: put('key', 'value') };
-    const refusals = [
-      [{ ...good, data: Buffer.from('garbage') }, 'REQUEST_REFUSED', 'INVALID_ARGUMENT'],
-      [{ ...good, data: Buffer.alloc(0) }, 'REQUEST_REFUSED', 'INVALID_ARGUMENT'],
-      [{ ...good, type: 'other' }, 'REQUEST_REFUSED', 'INVALID_ARGUMENT'],
-      [{ ...good, type: '' }, 'REQUEST_REFUSED', 'INVALID_ARGUMENT'],
-      [{ ...good, type: '_checkpoint' }, 'REQUEST_REFUSED', 'INVALID_ARGUMENT'],
-      [{ ...good, partition_id: 0 }, 'NOT_OFFERED', 'UNIMPLEMENTED'],
-      [{ ...good, partition_id: 9 }, 'UNKNOWN_PARTITION', 'NOT_FOUND'],
-    ] as const;
-    for (const [request, code, status] of refusals) {
-      const failure = await callFailure(client.call('Propose', request));
-      assert.equal(failure.status, status, code);
-      assert.ok(failure.message.startsWith(`${code}: `), failure.message);
-      assert.equal(failure.facts.code, code);
-      assert.equal(failure.facts.retryable, 'false');
-      assert.equal(failure.facts['may-have-committed'], 'false');
-    }
-    for (const query of ['', '\u0001', '\u0002key', '\u0001\ud800']) {
-      const request = { partition_id: 1, query: Buffer.from(query) };
-      const answered = client.call('Read', request);
-      // A lone surrogate is sent as a replacement character, which is a key that nobody has.
-      if (query.endsWith('\ud800')) await answered;
-      else assert.equal((await callFailure(answered)).facts.code, 'REQUEST_REFUSED');
-    }
-    await callUntilTaken(client, 'Propose', good);
-    for (const node of cluster.nodes) {
-      await node.read(1);
-      assert.equal(node.status().partitions[1]?.stopped, undefined);
-    }
-  },
-);
+test('what is no command is refused before it reaches a log, and harms no replica (slow)', async () => {
+  await using cluster = await openCluster(['a', 'b', 'c']);
+  await must(cluster.nodes[0], 'a runs').waitForLeader(1);
+  const client = cluster.client();
+  const good = { partition_id: 1, type: commandEntryType, data: put('key', 'value') };
+  const refusals = [
+    [{ ...good, data: Buffer.from('garbage') }, 'REQUEST_REFUSED', 'INVALID_ARGUMENT'],
+    [{ ...good, data: Buffer.alloc(0) }, 'REQUEST_REFUSED', 'INVALID_ARGUMENT'],
+    [{ ...good, type: 'other' }, 'REQUEST_REFUSED', 'INVALID_ARGUMENT'],
+    [{ ...good, type: '' }, 'REQUEST_REFUSED', 'INVALID_ARGUMENT'],
+    [{ ...good, type: '_checkpoint' }, 'REQUEST_REFUSED', 'INVALID_ARGUMENT'],
+    [{ ...good, partition_id: 0 }, 'NOT_OFFERED', 'UNIMPLEMENTED'],
+    [{ ...good, partition_id: 9 }, 'UNKNOWN_PARTITION', 'NOT_FOUND'],
+  ] as const;
+  for (const [request, code, status] of refusals) {
+    const failure = await callFailure(client.call('Propose', request));
+    assert.equal(failure.status, status, code);
+    assert.ok(failure.message.startsWith(`${code}: `), failure.message);
+    assert.equal(failure.facts.code, code);
+    assert.equal(failure.facts.retryable, 'false');
+    assert.equal(failure.facts['may-have-committed'], 'false');
+  }
+  for (const query of ['', '\u0001', '\u0002key', '\u0001\ud800']) {
+    const request = { partition_id: 1, query: Buffer.from(query) };
+    const answered = client.call('Read', request);
+    // A lone surrogate is sent as a replacement character, which is a key that nobody has.
+    if (query.endsWith('\ud800')) await answered;
+    else assert.equal((await callFailure(answered)).facts.code, 'REQUEST_REFUSED');
+  }
+  await callUntilTaken(client, 'Propose', good);
+  for (const node of cluster.nodes) {
+    await node.read(1);
+    assert.equal(node.status().partitions[1]?.stopped, undefined);
+  }
+});
 
-test('a client may ask any node for a change of members (slow)', waiting, async () => {
+test('a client may ask any node for a change of members (slow)', async () => {
   await using cluster = await openCluster(['a', 'b', 'c']);
   const leader = await must(cluster.nodes[0], 'a runs').waitForLeader(1);
   const [follower, other] = ['a', 'b', 'c'].filter((nodeId) => nodeId !== leader);
@@ -194,7 +185,7 @@ test('a client may ask any node for a change of members (slow)', waiting, async 
   assert.equal(refused.facts.code, 'INVALID_ARGUMENT');
 });
 
-test('a machine without accepts and query takes no calls of clients (slow)', waiting, async () => {
+test('a machine without accepts and query takes no calls of clients (slow)', async () => {
   await using cluster = await openCluster(['a'], { machine: () => ({ apply: () => {} }) });
   const client = cluster.client();
   const propose = client.call('Propose', { partition_id: 1, type: 'any' });
@@ -205,7 +196,7 @@ test('a machine without accepts and query takes no calls of clients (slow)', wai
   }
 });
 
-test('what a machine makes of a call is told as it is (slow)', waiting, async () => {
+test('what a machine makes of a call is told as it is (slow)', async () => {
   const results: unknown[] = [10n, new Uint8Array(3), { sum: 3 }, undefined];
   await using cluster = await openCluster(['a'], {
     machine: () => ({
@@ -228,32 +219,28 @@ test('what a machine makes of a call is told as it is (slow)', waiting, async ()
   assert.equal(facts['may-have-committed'], 'false');
 });
 
-test(
-  'a client whose write is under way when the node closes hears that it may stand (slow)',
-  waiting,
-  async () => {
-    const begun = Promise.withResolvers<void>();
-    await using cluster = await openCluster(['a'], {
-      proposalTimeoutMs: 60_000,
-      machine: () => ({
-        accepts: () => true,
-        apply() {
-          begun.resolve();
-          return new Promise(() => {});
-        },
-      }),
-    });
-    const written = callFailure(cluster.client().call('Propose', { partition_id: 1, type: 'any' }));
-    await begun.promise;
-    await must(cluster.nodes[0], 'a runs').close();
-    const { status, facts } = await written;
-    // Libraries repeat by themselves what ended with UNAVAILABLE.
-    assert.deepEqual([status, facts.code], ['UNKNOWN', 'NODE_CLOSED']);
-    assert.equal(facts['may-have-committed'], 'true');
-  },
-);
+test('a client whose write is under way when the node closes hears that it may stand (slow)', async () => {
+  const begun = Promise.withResolvers<void>();
+  await using cluster = await openCluster(['a'], {
+    proposalTimeoutMs: 60_000,
+    machine: () => ({
+      accepts: () => true,
+      apply() {
+        begun.resolve();
+        return new Promise(() => {});
+      },
+    }),
+  });
+  const written = callFailure(cluster.client().call('Propose', { partition_id: 1, type: 'any' }));
+  await begun.promise;
+  await must(cluster.nodes[0], 'a runs').close();
+  const { status, facts } = await written;
+  // Libraries repeat by themselves what ended with UNAVAILABLE.
+  assert.deepEqual([status, facts.code], ['UNKNOWN', 'NODE_CLOSED']);
+  assert.equal(facts['may-have-committed'], 'true');
+});
 
-test('the health service says whether the node takes part (slow)', waiting, async () => {
+test('the health service says whether the node takes part (slow)', async () => {
   await using alone = await openCluster(['a', 'b'], { running: 1 });
   await using whole = await openCluster(['a']);
   await must(whole.nodes[0], 'a runs').waitForLeader(1);
@@ -285,7 +272,7 @@ test('the health service says whether the node takes part (slow)', waiting, asyn
   }
 });
 
-test('reflection answers every kind of question, under both of its names', waiting, async () => {
+test('reflection answers every kind of question, under both of its names', async () => {
   await using cluster = await openCluster(['a']);
   const endpoint = must(cluster.endpoints[0], 'a listens');
   const file = 'kommander/v1/client.proto';
@@ -339,7 +326,6 @@ function examplesOf(page: string): { readonly command: string; readonly output: 
 }
 
 test('the examples of the gRPC page run as they stand, with reflection and without (slow)', {
-  ...waiting,
   skip: skipWithout('bash', 'curl'),
 }, async () => {
   await using cluster = await openCluster(['a']);

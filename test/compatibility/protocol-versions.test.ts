@@ -124,9 +124,7 @@ function conversations(): {
 
 const members = ['a', 'b', 'c'];
 
-test('a cluster is upgraded node by node, and each two speak the newest version that both know (slow)', {
-  timeout: 60_000,
-}, async (t) => {
+test('a cluster is upgraded node by node, and each two speak the newest version that both know (slow)', async (t) => {
   const { found, tell } = conversations();
   let streams = 0;
   const ports = await freePorts(members.length);

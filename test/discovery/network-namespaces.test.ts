@@ -12,7 +12,7 @@ import type { MulticastOptions } from '../../src/discovery/multicast.ts';
 import type { MulticastNodeOptions, MulticastNodeReport } from '../fixtures/multicast-node.ts';
 import { type Namespace, networkNamespaces } from '../support/network-namespaces.ts';
 import { NodeProcess } from '../support/node-process.ts';
-import { until } from '../support/until.ts';
+import { until, waitMsMax } from '../support/until.ts';
 
 const fixture = fileURLToPath(new URL('../fixtures/multicast-node.ts', import.meta.url));
 
@@ -213,7 +213,7 @@ test('a machine with very many interfaces hears 64 of them, and leaves those of 
     setTimeout(() => discovery.close(), 200);`;
   const flags = ['--input-type=module', '-e', script];
   const { stdout, stderr } = spawnSync(command, [...before, process.execPath, ...flags], {
-    timeout: 30_000,
+    timeout: waitMsMax,
   });
   assert.deepEqual(
     String(stdout).trim().split('\n').sort(),
@@ -266,7 +266,7 @@ nameserver ${server.ipv4[0]}
   const { stdout, stderr } = spawnSync(
     program,
     [...rest, process.execPath, '--input-type=module', '-e', script],
-    { timeout: 30_000 },
+    { timeout: waitMsMax },
   );
   assert.equal(String(stdout), 'a a.raft.svc.test:8001\n', String(stderr));
 });

@@ -81,7 +81,6 @@ function foundBy(reports: readonly RegistryNodeReport[]): string {
 for (const [scheme, { skip, start }] of Object.entries(registries)) {
   test(`${scheme} nodes find each other over TLS, and talk to nobody whom they cannot check`, {
     skip,
-    timeout: 120_000,
   }, async (t) => {
     const files = (await testCertificates(t, ['registry'], ['127.0.0.1']))('registry');
     const option = await start(t, files);

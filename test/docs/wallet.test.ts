@@ -31,6 +31,7 @@ import {
 import { freePorts } from '../support/ports.ts';
 import { quickStart } from '../support/quick-start.ts';
 import { skipWithout } from '../support/registry-servers.ts';
+import { waitMsMax } from '../support/until.ts';
 
 interface Reader {
   readonly cwd: string;
@@ -133,7 +134,7 @@ async function type(reader: Reader, line: string): Promise<string> {
   }
   const [, variable] = /^(\w+)=\$\(/.exec(line) ?? [];
   const script = variable === undefined ? command : `${command}; printf %s "$${variable}"`;
-  const options = { cwd, env, timeout: 100_000 };
+  const options = { cwd, env, timeout: waitMsMax };
   const { stdout } = await promisify(execFile)('bash', ['-c', script], options);
   if (variable === undefined) return stdout;
   env[variable] = stdout;

@@ -113,9 +113,7 @@ async function play(t: TestContext, directory: string): Promise<void> {
   assert.deepEqual(await balances(), [900, 1_000, 700, 1_100]);
 }
 
-test('the wallet example counts every cent once through killed processes, splits and a deployment', {
-  timeout: 240_000,
-}, async (t) => {
+test('the wallet example counts every cent once through killed processes, splits and a deployment', async (t) => {
   assert.ok(read('examples/wallet.ts').split('\n').length < 150);
   await inDirectory((directory) => play(t, directory));
 });

@@ -11,11 +11,9 @@ import { adding, hostsFor, refused, reminding, succeeded } from '../support/depl
 import { until } from '../support/until.ts';
 import { counter, Project } from './project.ts';
 
-const limit = { timeout: 120_000 };
-
 for (const worker of [false, true]) {
   const name = 'cancel-timers lets a rollback pass timers that are still being set';
-  test(`${name}${worker ? ', in a worker thread' : ''}`, limit, async (t) => {
+  test(`${name}${worker ? ', in a worker thread' : ''}`, async (t) => {
     const builds = new TestBuilds();
     const old = builds.add('old', adding(1, { name: 'shop' }));
     const next = builds.add('next', adding(10, { name: 'shop', commands: reminding }));
@@ -65,32 +63,28 @@ for (const worker of [false, true]) {
   });
 }
 
-test(
-  'cancel-timers serves a service without a name, and refuses one without builds',
-  limit,
-  async (t) => {
-    const builds = new TestBuilds();
-    const next = builds.image(builds.add('next', adding(10, { commands: reminding })));
-    const old = builds.image(builds.add('old', adding(1)));
-    const byHand = defineMachine({ initial: () => ({}), commands: { remind() {} } });
-    const hosts = await hostsFor(t, ['a']);
-    await (await hosts.start('a', next, { machines: { shop: next, byHand } })).call('order', 'x');
-    const a = await hosts.start('a', old, { machines: { shop: old, byHand } });
-    assert.match((await a.finding('version-held-back', /remind/)).nextStep, /cancel-timers shop /);
-    refused(await a.kommander('upgrade', 'cancel-timers', 'byHand', 'remind'), /has no builds/);
-    assert.match(
-      succeeded(await a.kommander('upgrade', 'cancel-timers', 'shop', 'remind')),
-      /of shop/,
-    );
-    await until(
-      async () => (await a.node.explain()).findings.every((it) => it.cause !== 'version-held-back'),
-      20,
-    );
-    assert.equal(await a.call('add'), 1);
-  },
-);
+test('cancel-timers serves a service without a name, and refuses one without builds', async (t) => {
+  const builds = new TestBuilds();
+  const next = builds.image(builds.add('next', adding(10, { commands: reminding })));
+  const old = builds.image(builds.add('old', adding(1)));
+  const byHand = defineMachine({ initial: () => ({}), commands: { remind() {} } });
+  const hosts = await hostsFor(t, ['a']);
+  await (await hosts.start('a', next, { machines: { shop: next, byHand } })).call('order', 'x');
+  const a = await hosts.start('a', old, { machines: { shop: old, byHand } });
+  assert.match((await a.finding('version-held-back', /remind/)).nextStep, /cancel-timers shop /);
+  refused(await a.kommander('upgrade', 'cancel-timers', 'byHand', 'remind'), /has no builds/);
+  assert.match(
+    succeeded(await a.kommander('upgrade', 'cancel-timers', 'shop', 'remind')),
+    /of shop/,
+  );
+  await until(
+    async () => (await a.node.explain()).findings.every((it) => it.cause !== 'version-held-back'),
+    20,
+  );
+  assert.equal(await a.call('add'), 1);
+});
 
-test('the status, the overview and the findings name builds and next steps', limit, async (t) => {
+test('the status, the overview and the findings name builds and next steps', async (t) => {
   const builds = new TestBuilds();
   const old = builds.add('old', adding(1));
   const migrate = (): never => assert.fail('no way');
@@ -122,7 +116,7 @@ for (const [what, reason, evidence] of [
   ['lacks the running build', /shop runs build \w+, which this node lacks/, /--keep \w{16}/],
   ['does not fit the state', /shop has a build that cannot work/, /lacks the migration cents/],
 ] as const) {
-  test(`a joining node that ${what} is not ready, and says why`, limit, async (t) => {
+  test(`a joining node that ${what} is not ready, and says why`, async (t) => {
     const builds = new TestBuilds();
     const migrations = what === 'lacks the running build' ? [] : [code('cents')];
     const running = builds.add('running', adding(1, { migrate() {} }), migrations);
@@ -143,7 +137,7 @@ for (const [what, reason, evidence] of [
   });
 }
 
-test('a node that cannot store its build is not ready until it can', limit, async (t) => {
+test('a node that cannot store its build is not ready until it can', async (t) => {
   const builds = new TestBuilds();
   const [old, next] = [builds.add('old', adding(1)), builds.add('next', adding(10))];
   const hosts = await hostsFor(t, ['a']);
@@ -160,55 +154,51 @@ test('a node that cannot store its build is not ready until it can', limit, asyn
   await until(async () => (await a.unreadiness()) === undefined, 20);
 });
 
-test(
-  'a switch that stops the replicas is skipped, and a corrected build follows',
-  limit,
-  async (t) => {
-    const built: string = 'kommander';
-    const { openNode: open } = (await import(built)) as typeof import('../../src/index.ts');
-    const hosts = await hostsFor(t, ['a', 'b'], { open });
-    const project = new Project(t, counter);
-    const startAll = async () => {
-      const { shop } = await project.deployed();
-      await Promise.all([hosts.stop('a'), hosts.stop('b')]);
-      return await Promise.all([hosts.start('a', shop), hosts.start('b', shop)]);
-    };
-    await project.freeze();
-    await (await startAll())[0].call('add');
-    // The mistake passes every dry run.
-    const mistake = "if (Reflect.get(globalThis, 'isInSwitch')()) throw new Error('late');";
-    project.edit(
-      'shop.ts',
-      'commands: {',
-      `migrate(state) { ${mistake} state.total *= 100; }, commands: {`,
-    );
-    const [, migration = ''] = /takes the migration (\S+)/.exec((await project.run()).stderr) ?? [];
-    Reflect.set(globalThis, 'isInSwitch', isInSwitch);
-    t.after(() => Reflect.deleteProperty(globalThis, 'isInSwitch'));
-    const [a, b] = await startAll();
-    const advice = /late; if it fails on all replicas, skip the switch.*--replace MIGRATION/;
-    const { evidence } = await a.finding('replica-stopped', advice);
-    await until(
-      () => [a, b].every(({ node }) => node.status().partitions.some((it) => it.stopped)),
-      20,
-    );
-    const [, entry = ''] = /--entry ([\d:]+)/.exec(evidence.join()) ?? [];
-    for (const nodeId of ['a', 'b']) {
-      await hosts.stop(nodeId);
-      succeeded(await runCommand(['wal', 'skip', hosts.at(nodeId), '--entry', entry]));
-    }
+test('a switch that stops the replicas is skipped, and a corrected build follows', async (t) => {
+  const built: string = 'kommander';
+  const { openNode: open } = (await import(built)) as typeof import('../../src/index.ts');
+  const hosts = await hostsFor(t, ['a', 'b'], { open });
+  const project = new Project(t, counter);
+  const startAll = async () => {
+    const { shop } = await project.deployed();
+    await Promise.all([hosts.stop('a'), hosts.stop('b')]);
+    return await Promise.all([hosts.start('a', shop), hosts.start('b', shop)]);
+  };
+  await project.freeze();
+  await (await startAll())[0].call('add');
+  // The mistake passes every dry run.
+  const mistake = "if (Reflect.get(globalThis, 'isInSwitch')()) throw new Error('late');";
+  project.edit(
+    'shop.ts',
+    'commands: {',
+    `migrate(state) { ${mistake} state.total *= 100; }, commands: {`,
+  );
+  const [, migration = ''] = /takes the migration (\S+)/.exec((await project.run()).stderr) ?? [];
+  Reflect.set(globalThis, 'isInSwitch', isInSwitch);
+  t.after(() => Reflect.deleteProperty(globalThis, 'isInSwitch'));
+  const [a, b] = await startAll();
+  const advice = /late; if it fails on all replicas, skip the switch.*--replace MIGRATION/;
+  const { evidence } = await a.finding('replica-stopped', advice);
+  await until(
+    () => [a, b].every(({ node }) => node.status().partitions.some((it) => it.stopped)),
+    20,
+  );
+  const [, entry = ''] = /--entry ([\d:]+)/.exec(evidence.join()) ?? [];
+  for (const nodeId of ['a', 'b']) {
+    await hosts.stop(nodeId);
+    succeeded(await runCommand(['wal', 'skip', hosts.at(nodeId), '--entry', entry]));
+  }
 
-    const [skipped] = await startAll();
-    assert.equal(await skipped.call('add'), 2);
-    const { nextStep } = await skipped.finding('version-held-back', /skipped .* as another build/);
-    assert.match(nextStep, /its switch was skipped.*--replace MIGRATION/);
-    project.edit('shop.ts', mistake, '');
-    await project.freeze('--replace', migration);
-    const [corrected] = await startAll();
-    await corrected.reached(3);
-    assert.equal(await corrected.call('add'), 201);
-  },
-);
+  const [skipped] = await startAll();
+  assert.equal(await skipped.call('add'), 2);
+  const { nextStep } = await skipped.finding('version-held-back', /skipped .* as another build/);
+  assert.match(nextStep, /its switch was skipped.*--replace MIGRATION/);
+  project.edit('shop.ts', mistake, '');
+  await project.freeze('--replace', migration);
+  const [corrected] = await startAll();
+  await corrected.reached(3);
+  assert.equal(await corrected.call('add'), 201);
+});
 
 function isInSwitch(): boolean {
   const { stackTraceLimit } = Error;
@@ -218,36 +208,29 @@ function isInSwitch(): boolean {
   return stack.includes('applyStep');
 }
 
-test(
-  'the image for a rollback joins with an empty disk once it keeps the new build',
-  limit,
-  async (t) => {
-    const project = new Project(t, counter);
-    const commit = async (): Promise<string> => {
-      await project.freeze();
-      project.git('add', '--all');
-      project.git('commit', '--message=release');
-      return project.builds().current.id;
-    };
-    project.git('init', '--initial-branch=main');
-    await commit();
-    project.edit('step.ts', '1', '10');
-    const today = await commit();
-    const hosts = await hostsFor(t, ['a'], { joining: ['b'] });
-    assert.equal(await (await hosts.start('a', (await project.deployed()).shop)).call('add'), 10);
+test('the image for a rollback joins with an empty disk once it keeps the new build', async (t) => {
+  const project = new Project(t, counter);
+  const commit = async (): Promise<string> => {
+    await project.freeze();
+    project.git('add', '--all');
+    project.git('commit', '--message=release');
+    return project.builds().current.id;
+  };
+  project.git('init', '--initial-branch=main');
+  await commit();
+  project.edit('step.ts', '1', '10');
+  const today = await commit();
+  const hosts = await hostsFor(t, ['a'], { joining: ['b'] });
+  assert.equal(await (await hosts.start('a', (await project.deployed()).shop)).call('add'), 10);
 
-    project.git('checkout', 'HEAD~');
-    assert.match(
-      await project.freeze('--keep', today),
-      new RegExp(`stays at .*; added: ${today}$`),
-    );
-    const b = await hosts.start('b', (await project.deployed()).shop);
-    await until(async () => (await b.unreadiness()) === undefined, 20);
-    await hosts.start('a', (await project.deployed()).shop);
-    await until(
-      async () => (await b.node.upgradeStatus()).machines?.[0]?.versions[0]?.version === 3,
-      20,
-    );
-    assert.equal(await b.call('add'), 11);
-  },
-);
+  project.git('checkout', 'HEAD~');
+  assert.match(await project.freeze('--keep', today), new RegExp(`stays at .*; added: ${today}$`));
+  const b = await hosts.start('b', (await project.deployed()).shop);
+  await until(async () => (await b.unreadiness()) === undefined, 20);
+  await hosts.start('a', (await project.deployed()).shop);
+  await until(
+    async () => (await b.node.upgradeStatus()).machines?.[0]?.versions[0]?.version === 3,
+    20,
+  );
+  assert.equal(await b.call('add'), 11);
+});

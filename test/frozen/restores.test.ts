@@ -11,8 +11,6 @@ import { runCommand } from '../support/command-line.ts';
 import { adding, hostsFor, multiplying, succeeded } from '../support/deployed-builds.ts';
 import { until } from '../support/until.ts';
 
-const limit = { timeout: 120_000 };
-
 /** A cluster that has run three builds, and has added 1, 10 and 100 with them. */
 async function threeBuilds(t: TestContext) {
   const builds = new TestBuilds();
@@ -36,54 +34,50 @@ async function threeBuilds(t: TestContext) {
   return { builds, ids: ids as [string, string, string], hosts, from, times, restore };
 }
 
-test(
-  'a restore names its builds, and the newest image opens it if it carries them',
-  limit,
-  async (t) => {
-    const { builds, ids, hosts, from, times, restore } = await threeBuilds(t);
-    const [first, second, third] = ids;
-    const keeps = ids.map((id) => `--keep ${id}`).join(' ');
-    assert.ok(succeeded(await runCommand(['backup', 'check', '--from', from])).includes(keeps));
-    const early = ['--at', `${times[0]}`];
-    const said = await restore('early', ...early);
-    assert.match(said, new RegExp(`needs build ${first} of shop.*\n.* FILE --keep ${first}\n`));
+test('a restore names its builds, and the newest image opens it if it carries them', async (t) => {
+  const { builds, ids, hosts, from, times, restore } = await threeBuilds(t);
+  const [first, second, third] = ids;
+  const keeps = ids.map((id) => `--keep ${id}`).join(' ');
+  assert.ok(succeeded(await runCommand(['backup', 'check', '--from', from])).includes(keeps));
+  const early = ['--at', `${times[0]}`];
+  const said = await restore('early', ...early);
+  assert.match(said, new RegExp(`needs build ${first} of shop.*\n.* FILE --keep ${first}\n`));
 
-    const data = hosts.at('early');
-    const lacking = await hosts
-      .start('a', builds.image(third), { data })
-      .then(
-        async (node) =>
-          `${await node.unreadiness()} ${(await node.finding('build-refused', /./)).evidence}`,
-        String,
-      );
-    assert.match(lacking, new RegExp(`--keep ${first}`));
-    const newest = builds.image(third, { carried: [second, first] });
-    const restored = await hosts.start('a', newest, { data });
-    await restored.reached(2);
-    assert.equal(await restored.call('add'), 101);
-    await hosts.stop('a');
+  const data = hosts.at('early');
+  const lacking = await hosts
+    .start('a', builds.image(third), { data })
+    .then(
+      async (node) =>
+        `${await node.unreadiness()} ${(await node.finding('build-refused', /./)).evidence}`,
+      String,
+    );
+  assert.match(lacking, new RegExp(`--keep ${first}`));
+  const newest = builds.image(third, { carried: [second, first] });
+  const restored = await hosts.start('a', newest, { data });
+  await restored.reached(2);
+  assert.equal(await restored.call('add'), 101);
+  await hosts.stop('a');
 
-    await restore('copy', ...early, '--read-only');
-    const copy = await hosts.start('a', newest, { data: hosts.at('copy') });
-    assert.equal(await copy.call('total'), 1);
-    await until(async () => (await copy.unreadiness()) === undefined, 20);
-    await assert.rejects(copy.call('add'), { code: 'READ_ONLY' });
-    await copy.reached(1);
-    const causes = (await copy.node.explain()).findings.map(({ cause }) => cause);
-    assert.ok(!causes.includes('build-refused'));
-    await hosts.stop('a');
+  await restore('copy', ...early, '--read-only');
+  const copy = await hosts.start('a', newest, { data: hosts.at('copy') });
+  assert.equal(await copy.call('total'), 1);
+  await until(async () => (await copy.unreadiness()) === undefined, 20);
+  await assert.rejects(copy.call('add'), { code: 'READ_ONLY' });
+  await copy.reached(1);
+  const causes = (await copy.node.explain()).findings.map(({ cause }) => cause);
+  assert.ok(!causes.includes('build-refused'));
+  await hosts.stop('a');
 
-    // What the command names is enough.
-    const named = [...(await restore('late')).matchAll(/--keep (\w+)/g)].map(([, id = '']) => id);
-    assert.equal(named.at(-1), third);
-    const late = await hosts.start('a', builds.image(third, { carried: named }), {
-      data: hosts.at('late'),
-    });
-    assert.equal(await late.call('add'), 211);
-  },
-);
+  // What the command names is enough.
+  const named = [...(await restore('late')).matchAll(/--keep (\w+)/g)].map(([, id = '']) => id);
+  assert.equal(named.at(-1), third);
+  const late = await hosts.start('a', builds.image(third, { carried: named }), {
+    data: hosts.at('late'),
+  });
+  assert.equal(await late.call('add'), 211);
+});
 
-test('a single backup names the builds that it may need', limit, async (t) => {
+test('a single backup names the builds that it may need', async (t) => {
   const builds = new TestBuilds();
   const id = builds.add('only', adding(1));
   const hosts = await hostsFor(t, ['a']);
@@ -101,7 +95,7 @@ test('a single backup names the builds that it may need', limit, async (t) => {
     );
 });
 
-test('a recovery takes the builds of the survivors along', limit, async (t) => {
+test('a recovery takes the builds of the survivors along', async (t) => {
   const builds = new TestBuilds();
   const [old, next] = [builds.add('old', adding(1)), builds.add('next', adding(10))];
   const hosts = await hostsFor(t, ['a', 'b']);
@@ -125,7 +119,7 @@ test('a recovery takes the builds of the survivors along', limit, async (t) => {
   assert.equal(await recovered.call('add'), 11);
 });
 
-test('checkDeployment replays a backup with the numbers of its cluster', limit, async (t) => {
+test('checkDeployment replays a backup with the numbers of its cluster', async (t) => {
   const { builds, ids, from: backup, times } = await threeBuilds(t);
   const [first, second, third] = ids;
   const from = builds.image(third, { carried: [second, first] });
@@ -161,7 +155,7 @@ test('checkDeployment replays a backup with the numbers of its cluster', limit, 
   ]);
 });
 
-test('checkDeployment replays a backup of code that was not frozen yet', limit, async (t) => {
+test('checkDeployment replays a backup of code that was not frozen yet', async (t) => {
   const builds = new TestBuilds();
   const [first, next] = [builds.add('first', adding(1)), builds.add('next', adding(10))];
   const unfrozen = defineMachine(adding(1) as never) as object as AnyService;

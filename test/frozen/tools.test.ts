@@ -23,8 +23,6 @@ import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 import { counter, Project, tables } from './project.ts';
 
-const limit = { timeout: 120_000 };
-
 /** @returns the results of `add`, without repetitions, and the version at the end */
 async function played(from: AnyService, to: AnyService, more?: string) {
   const results: unknown[] = [];
@@ -48,7 +46,7 @@ async function played(from: AnyService, to: AnyService, more?: string) {
 const saying = (word: string, more: { commands?: object; migrate?: () => void } = {}): object =>
   adding(0, { ...more, commands: { add: () => word, ...more.commands } });
 
-test('checkDeployment rolls builds back after the switch, and forward again', limit, async () => {
+test('checkDeployment rolls builds back after the switch, and forward again', async () => {
   const builds = new TestBuilds();
   const [old, next] = [builds.add('old', saying('old')), builds.add('next', saying('next'))];
   const to = builds.image(next, { first: old, carried: [old] });
@@ -58,7 +56,7 @@ test('checkDeployment rolls builds back after the switch, and forward again', li
   });
 });
 
-test('checkDeployment finds a rollback that has a bug on the migrated tables', limit, async () => {
+test('checkDeployment finds a rollback that has a bug on the migrated tables', async () => {
   type Db = { run(sql: string): unknown };
   const builds = new TestBuilds();
   const created = file('0.sql', 'CREATE TABLE notes (text TEXT);');
@@ -69,21 +67,17 @@ test('checkDeployment finds a rollback that has a bug on the migrated tables', l
   await assert.rejects(played(builds.image(old), builds.image(next)), /rollback.*2 columns/s);
 });
 
-test(
-  'checkDeployment leaves out a rollback that a migration or a timer forbids',
-  limit,
-  async () => {
-    const builds = new TestBuilds();
-    const from = builds.image(builds.add('old', saying('old')));
-    const migrating = builds.add('migrates', saying('next', { migrate() {} }), [code('cents')]);
-    const forward = { results: ['old', 'next'], version: 2 };
-    assert.deepEqual(await played(from, builds.image(migrating)), forward);
-    const timing = builds.add('timers', saying('next', { commands: reminding }));
-    assert.deepEqual(await played(from, builds.image(timing), 'order'), forward);
-  },
-);
+test('checkDeployment leaves out a rollback that a migration or a timer forbids', async () => {
+  const builds = new TestBuilds();
+  const from = builds.image(builds.add('old', saying('old')));
+  const migrating = builds.add('migrates', saying('next', { migrate() {} }), [code('cents')]);
+  const forward = { results: ['old', 'next'], version: 2 };
+  assert.deepEqual(await played(from, builds.image(migrating)), forward);
+  const timing = builds.add('timers', saying('next', { commands: reminding }));
+  assert.deepEqual(await played(from, builds.image(timing), 'order'), forward);
+});
 
-test('checkDeployment goes from code that was never frozen to a build', limit, async () => {
+test('checkDeployment goes from code that was never frozen to a build', async () => {
   const builds = new TestBuilds();
   const [old, next] = [builds.add('old', saying('old')), builds.add('next', saying('next'))];
   const from = defineMachine(saying('old') as never) as object as AnyService;
@@ -91,7 +85,7 @@ test('checkDeployment goes from code that was never frozen to a build', limit, a
   assert.deepEqual(await played(from, builds.image(next, { first: old })), expected);
 });
 
-test('checkDeployment takes versions.previous as the deployed build', limit, async (t) => {
+test('checkDeployment takes versions.previous as the deployed build', async (t) => {
   const built: string = 'kommander/testing';
   const testing = (await import(built)) as typeof import('../../src/testing/index.ts');
   const project = new Project(t, counter);
@@ -133,7 +127,7 @@ test('checkMachine runs the build of a service, and finds what makes replicas di
   await assert.rejects(checkMachine(builds.image(unsound, { first }), { commands }), /differ/);
 });
 
-test('wal inspect shows the build that a call names', limit, async (t) => {
+test('wal inspect shows the build that a call names', async (t) => {
   const builds = new TestBuilds();
   const [first, id] = [builds.add('first', adding(1)), builds.add('next', adding(10))];
   const shop = builds.image(id, { first });
@@ -150,7 +144,7 @@ test('wal inspect shows the build that a call names', limit, async (t) => {
   assert.match(dumped, new RegExp(`add\\(\\), build ${id.slice(0, 12)}…`));
 });
 
-test('a hot reload of a shared node switches its data to a new build', limit, async (t) => {
+test('a hot reload of a shared node switches its data to a new build', async (t) => {
   const builds = new TestBuilds();
   const first = builds.add('first', adding(1));
   const migrate = multiplying(100);
@@ -164,7 +158,7 @@ test('a hot reload of a shared node switches its data to a new build', limit, as
   }
 });
 
-test('serve --watch switches its data to each new build and migration', limit, async (t) => {
+test('serve --watch switches its data to each new build and migration', async (t) => {
   const project = new Project(t, tables);
   const data = `${temporaryDirectory(t)}/data`;
   const added = async (name: string): Promise<string> => {

@@ -59,6 +59,18 @@ test('only src/time reads the time, sets timers or draws randomness', () => {
   expectOnly(offenders, timeExceptions);
 });
 
+test('tests wait for a condition in real time only through `until`', () => {
+  const sleepsReally = /setTimeout\b.*'node:timers\/promises'|setTimeout\(resolve/;
+  const polls =
+    /\bwhile \(.*\)(?: \{)?\s+await (?:sleep|pause|setTimeout|new Promise.*setTimeout)\(|function (?:eventually|soon|until|waitUntil)\b/;
+  const offenders = files.filter(isTest).flatMap((file) => {
+    const text = file.lines.join('\n');
+    const found = sleepsReally.test(text) && polls.exec(text);
+    return found ? `${file.path}: ${found[0]}` : [];
+  });
+  expectOnly(offenders, { 'test/support/until.ts': 'is that function' });
+});
+
 test('only one module renames and removes files, because it knows what Windows refuses', () => {
   const calls =
     /(?:await |=> |^\s+|fs\.|promises\.)(?:rm|rmdir)\(|(?:await |=> |fs\.|promises\.)(?:rename|unlink)\(|\b(?:rename|rm|rmdir|unlink)Sync\b/;

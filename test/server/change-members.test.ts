@@ -20,9 +20,7 @@ function lines({ code, stdout, stderr }: Outcome): string[] {
 
 const columns = 'partition | step | voters then | learners then';
 
-test('the members of all partitions are changed and shown by commands (slow)', {
-  timeout: 60_000,
-}, async () => {
+test('the members of all partitions are changed and shown by commands (slow)', async () => {
   await using servers = await realNodes(['a', 'b', 'c']);
   const flags = { partitions: '2', wal: 'memory' };
   const places = await servers.form((id) => servers.serveFlags(id, flags));

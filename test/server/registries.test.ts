@@ -27,7 +27,7 @@ for (const [command, discoveryAt] of [
   ],
   [etcdCommand, (port: number) => `etcd://127.0.0.1:${port}?cluster=orders`],
 ] as const) {
-  const limits = { skip: skipWithout(command.command), timeout: 120_000 };
+  const limits = { skip: skipWithout(command.command) };
   test(
     `servers form a cluster through ${command.command}, and go on without it`,
     limits,

@@ -25,7 +25,7 @@ export function serveOptions(
     sessionMs: 300_000,
     sessionsMax: 100_000,
     tickMs: 20,
-    // A second, as by default. A node that is alone cannot be deposed, and only waits for this once.
+    // A second, as by default. A node that is alone cannot be deposed, and would only wait.
     electionTicks: Object.keys(members).length > 1 ? 50 : 20,
     watchesMax: 1_024,
     watchHistoryBytes: 33_554_432,

@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ProfileName } from '../../src/testing/simulation/plan/profiles.ts';
 import { simulate } from '../../src/testing/simulation/run/simulate.ts';
+import { systemClock } from '../../src/time/system-clock.ts';
 import { seedsOf } from '../support/test-size.ts';
 import { keyValueProof } from './key-value-proof.ts';
 
@@ -29,16 +30,16 @@ const seeds: Readonly<Partial<Record<ProfileName, readonly number[]>>> = {
 
 let seedCount = 0;
 let operationCount = 0;
-/**
- * Histories that were compared to their end, and others: that has a limit in real time, which a
- * busy machine may meet.
- */
+/** Histories that were compared to their end, and those that needed too many steps. */
 let checkedCount = 0;
 let undecidedCount = 0;
 
 for (const [profile, chosen] of Object.entries(seeds)) {
   for (const seed of chosen) {
-    test(`no rule is broken and everybody is told the truth whatever happens (${profile}, seed ${seed})`, async () => {
+    test(`no rule is broken and everybody is told the truth whatever happens (${profile}, seed ${seed})`, async (t) => {
+      // The comparison reads this clock once for each slice of steps, so its limit counts work.
+      let sliceCount = 0;
+      t.mock.method(systemClock, 'monotonicMs', () => sliceCount++ / 10);
       const result = await simulate(keyValueProof(seed, profile as ProfileName));
       const again = `npm run sim -- --profile ${profile} --seed ${seed}`;
       assert.ok(result.report === undefined, `${result.report}\nrepeat it: ${again}`);

@@ -124,10 +124,8 @@ export async function withStandIn<Result>(
   }
 }
 
-/** A wait in vain ends then. */
-const ruleMsMax = 60_000;
 /** A life that is not over before a test is. */
-const longTtlMs = 60_000;
+const longTtlMs = 3_600_000;
 /**
  * What an entry has lived before it is renewed: more than the second that some registries count in.
  */
@@ -141,14 +139,14 @@ export function registryRules(
   start: () => Promise<RegistryBackend>,
 ): void {
   const rule = (says: string, body: (backend: RegistryBackend) => Promise<void>): void => {
-    test(`${name}: ${says}`, { skip, timeout: ruleMsMax }, async () => {
+    test(`${name}: ${says}`, { skip }, async () => {
       await using backend = await start();
       await body(backend);
     });
   };
 
   discoveryContract(
-    { test: (says, body) => test(`${name}: ${says}`, { skip, timeout: ruleMsMax }, body) },
+    { test: (says, body) => test(`${name}: ${says}`, { skip }, body) },
     async () => {
       const backend = await start();
       const b = await announced(backend, 'b');

@@ -22,8 +22,8 @@ type Wait<Answer> =
 
 /**
  * Waits until `isSo`, and returns its answer. An error that it throws ends the wait. By default it
- * is asked every 2 ms, and with a description, as waits for servers have, every 25 ms. Only
- * emulators need another deadline.
+ * is asked every 2 ms, and with a description, as waits for servers have, every 25 ms. Another
+ * deadline needs a reason.
  */
 export async function until<Answer>(...wait: Wait<Answer>): Promise<Found<Answer>> {
   if (typeof wait[0] !== 'string')

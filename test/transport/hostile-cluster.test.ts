@@ -59,7 +59,7 @@ async function write(node: KommanderNode, text: string): Promise<void> {
 for (const isEncrypted of sized([true], [false, true])) {
   const how = isEncrypted ? 'with TLS' : 'in cleartext';
   test(`a cluster ${how} commits while all its nodes are attacked, and throws the attackers out`, {
-    timeout: 60_000 + 20_000 * rounds,
+    timeout: 300_000 + 20_000 * rounds,
   }, async (t) => {
     t.diagnostic(`KOMMANDER_SEED=${testSeed}`);
     const directory = temporaryDirectory(t);

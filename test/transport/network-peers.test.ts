@@ -69,6 +69,9 @@ async function untilReachable(node: RunningTransport, isReachable: boolean): Pro
   await until(
     `b is ${isReachable ? 'reached' : 'lost'}`,
     () => node.reachable.at(-1)?.isReachable === isReachable,
+    25,
+    // Later, a PING would tell it.
+    patient.keepAliveMs,
   );
 }
 

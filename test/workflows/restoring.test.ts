@@ -17,9 +17,7 @@ import { until } from '../support/until.ts';
 import { WorkflowService, waitFor } from '../support/workflow-service.ts';
 import { workflowCluster } from './support.ts';
 
-test('the runs of a restored cluster are settled before they act', {
-  timeout: 180_000,
-}, async (t) => {
+test('the runs of a restored cluster are settled before they act', async (t) => {
   const ledger = new Map<string, string>();
   const seenKeys = new Set<string>();
   const trip = defineWorkflow('trip', async (flow, id: string) => {

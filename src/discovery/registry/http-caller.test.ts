@@ -7,7 +7,7 @@ import type { AddressInfo } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { createServer as createTlsServer } from 'node:tls';
 import { freePorts } from '../../../test/support/ports.ts';
-import { until } from '../../../test/support/until.ts';
+import { until, waitMsMax } from '../../../test/support/until.ts';
 import { httpCaller } from './http-caller.ts';
 
 /** Answers in this way, for the time of the test. */
@@ -31,7 +31,7 @@ test('an address that refuses, or answers nonsense, is left for the next one', a
   const urls = [refusing, nonsense, good];
   const caller = httpCaller({ urls, advice: [[/learner/, 'take another']] });
   t.after(() => caller.close());
-  const signal = AbortSignal.timeout(10_000);
+  const signal = AbortSignal.timeout(waitMsMax);
   const ask = () =>
     caller.call({
       method: 'GET',
@@ -76,7 +76,7 @@ test('a scheme that does not fit the port is said to be the reason', async (t) =
   ] as const) {
     const caller = httpCaller({ urls: [new URL(url)], advice: [] });
     t.after(() => caller.close());
-    const signal = AbortSignal.timeout(10_000);
+    const signal = AbortSignal.timeout(waitMsMax);
     const asked = caller.call({ method: 'GET', path: '/', signal, read: () => {} });
     await assert.rejects(asked, message);
   }
@@ -87,7 +87,7 @@ test('a name whose addresses all refuse says so', async (t) => {
   const urls = [new URL(`http://localhost:${port}`)];
   const caller = httpCaller({ urls, advice: [] });
   t.after(() => caller.close());
-  const signal = AbortSignal.timeout(10_000);
+  const signal = AbortSignal.timeout(waitMsMax);
   const asked = caller.call({ method: 'GET', path: '/', signal, read: () => {} });
   await assert.rejects(asked, /ECONNREFUSED/);
 });
@@ -110,7 +110,7 @@ test('two calls that fail at one address together move on to the next one, not p
     caller.call({
       method: 'GET',
       path: '/',
-      signal: AbortSignal.timeout(10_000),
+      signal: AbortSignal.timeout(waitMsMax),
       read: ({ status }) => status,
     });
   const both = await Promise.allSettled([ask(), ask()]);

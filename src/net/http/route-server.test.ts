@@ -59,7 +59,7 @@ test('a client that has sent its request and waits is there, over HTTP/1.1 and H
   assert.equal(headers[':status'], 200);
 });
 
-test('the wait of a client that hangs up is ended', { timeout: 10_000 }, async (t) => {
+test('the wait of a client that hangs up is ended', async (t) => {
   const { promise: aborted, resolve: abort } = Promise.withResolvers<void>();
   const { promise: begun, resolve: begin } = Promise.withResolvers<void>();
   const answer = routes(async (signal) => {

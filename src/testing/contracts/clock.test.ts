@@ -63,10 +63,7 @@ function virtualSubject(virtual: VirtualClock, clock: Clock = virtual): ClockSub
   };
 }
 
-clockContract(
-  { test: (rule, body) => test(`system clock: ${rule}`, { timeout: 20_000 }, body) },
-  realSubject,
-);
+clockContract({ test: (rule, body) => test(`system clock: ${rule}`, body) }, realSubject);
 clockContract(
   { test: (rule, body) => test(`virtual clock: ${rule}`, body) },
   async () => virtualSubject(virtualClock({ monotonicMs: 0.7 })),

@@ -24,7 +24,6 @@ import { NodeProposeRequestSchema } from '../generated/kommander/v1/client_pb.ts
 import { permittedCalls } from './caller-gate.ts';
 import { type ClientCallsOptions, clientCalls } from './client-calls.ts';
 
-const waiting = { timeout: 20_000 };
 const propose = '/kommander.v1.Node/Propose';
 const status = '/kommander.v1.Node/Status';
 const watch = '/grpc.health.v1.Health/Watch';
@@ -170,7 +169,7 @@ function heldProposals(): {
   };
 }
 
-test('a request holds the largest entry, and not much more', waiting, async () => {
+test('a request holds the largest entry, and not much more', async () => {
   const sizes: number[] = [];
   await using bench = await openBench({
     async propose({ data }) {
@@ -194,14 +193,14 @@ test('a request holds the largest entry, and not much more', waiting, async () =
   assert.deepEqual(sizes, [65_536, 65_536]);
 });
 
-test('a compressed request is refused, whatever it would become (slow)', waiting, async () => {
+test('a compressed request is refused, whatever it would become (slow)', async () => {
   await using bench = await openBench({ propose: async () => answer });
   const bomb = framed(gzipSync(Buffer.alloc(50_000_000)), true);
   const encoding = { 'grpc-encoding': 'gzip' };
   assert.equal((await call(bench, propose, bomb, encoding)).trailers['grpc-status'], '12');
 });
 
-test('beyond a number of calls the next one is refused, until one has ended', waiting, async () => {
+test('beyond a number of calls the next one is refused, until one has ended', async () => {
   const held = heldProposals();
   await using bench = await openBench(held, { limits: { callsMax: 2 } });
   const under = [
@@ -219,35 +218,31 @@ test('beyond a number of calls the next one is refused, until one has ended', wa
   assert.equal((await call(bench, status)).trailers['grpc-status'], '0');
 });
 
-test(
-  'a call counts as long as the node works for it, though its client is gone',
-  waiting,
-  async () => {
-    const held = heldProposals();
-    await using bench = await openBench(held, { limits: { callsMax: 1 } });
-    const stream = bench.session.request({
-      ...{
-        ':method': 'POST',
-        ':path': propose,
-        'content-type': 'application/grpc',
-        te: 'trailers',
-      },
-    });
-    stream.end(framed(proposal(1)));
-    await held.arrived(1);
-    stream.close(8);
-    await once(stream, 'close');
-    const aborted = held.calls[0]?.signal;
-    assert.ok(aborted !== undefined);
-    if (!aborted.aborted) await once(aborted, 'abort');
-    assert.equal((await call(bench, status)).trailers['kommander-code'], 'QUEUE_FULL');
-    held.finish();
-    // The refused one above may be the one that still counts.
-    while ((await call(bench, status)).trailers['grpc-status'] !== '0');
-  },
-);
+test('a call counts as long as the node works for it, though its client is gone', async () => {
+  const held = heldProposals();
+  await using bench = await openBench(held, { limits: { callsMax: 1 } });
+  const stream = bench.session.request({
+    ...{
+      ':method': 'POST',
+      ':path': propose,
+      'content-type': 'application/grpc',
+      te: 'trailers',
+    },
+  });
+  stream.end(framed(proposal(1)));
+  await held.arrived(1);
+  stream.close(8);
+  await once(stream, 'close');
+  const aborted = held.calls[0]?.signal;
+  assert.ok(aborted !== undefined);
+  if (!aborted.aborted) await once(aborted, 'abort');
+  assert.equal((await call(bench, status)).trailers['kommander-code'], 'QUEUE_FULL');
+  held.finish();
+  // The refused one above may be the one that still counts.
+  while ((await call(bench, status)).trailers['grpc-status'] !== '0');
+});
 
-test('the requests of all calls together are bounded', waiting, async () => {
+test('the requests of all calls together are bounded', async () => {
   const held = heldProposals();
   const entryBytesMax = 1_000;
   await using bench = await openBench(
@@ -263,7 +258,7 @@ test('the requests of all calls together are bounded', waiting, async () => {
   assert.equal((await call(bench, propose, framed(proposal(60_000)))).trailers['grpc-status'], '0');
 });
 
-test('beyond a number of streams the next one is refused', waiting, async () => {
+test('beyond a number of streams the next one is refused', async () => {
   await using bench = await openBench({}, { limits: { streamsMax: 1 } });
   const headers = { ':method': 'POST', ':path': watch, 'content-type': 'application/grpc' };
   const first = bench.session.request({ ...headers, te: 'trailers' });
@@ -276,7 +271,7 @@ test('beyond a number of streams the next one is refused', waiting, async () => 
   assert.equal((await call(bench, status)).trailers['grpc-status'], '0');
 });
 
-test('who watches the health hears of a change', waiting, async () => {
+test('who watches the health hears of a change', async () => {
   let isReady = true;
   await using bench = await openBench({ isReady: () => isReady });
   const headers = { ':method': 'POST', ':path': watch, 'content-type': 'application/grpc' };
@@ -297,7 +292,7 @@ test('who watches the health hears of a change', waiting, async () => {
   assert.deepEqual(heard, framed(Uint8Array.of(8, 2)));
 });
 
-test('a client that does not send its request in time is hung up on', waiting, async () => {
+test('a client that does not send its request in time is hung up on', async () => {
   await using bench = await openBench({});
   const stream = bench.session.request({
     ...{ ':method': 'POST', ':path': status, 'content-type': 'application/grpc', te: 'trailers' },
@@ -310,7 +305,7 @@ test('a client that does not send its request in time is hung up on', waiting, a
   await closed;
 });
 
-test('the deadline of a client ends the wait of its call', waiting, async () => {
+test('the deadline of a client ends the wait of its call', async () => {
   await using bench = await openBench({
     propose: ({ signal }) =>
       new Promise((_, reject) => {
@@ -326,47 +321,43 @@ test('the deadline of a client ends the wait of its call', waiting, async () => 
   assert.equal(trailers['kommander-may-have-committed'], 'true');
 });
 
-test(
-  'a call is authorized by its whole body before anything of it is parsed',
-  waiting,
-  async () => {
-    const seen: string[] = [];
-    const proposed: ProposeCall[] = [];
-    const answers: Partial<NodeCalls> = {
-      async propose(given) {
-        proposed.push(given);
-        return answer;
+test('a call is authorized by its whole body before anything of it is parsed', async () => {
+  const seen: string[] = [];
+  const proposed: ProposeCall[] = [];
+  const answers: Partial<NodeCalls> = {
+    async propose(given) {
+      proposed.push(given);
+      return answer;
+    },
+  };
+  await using bench = await openBench(
+    {},
+    {
+      admit(request, body) {
+        seen.push(`${request.method} ${request.url} ${body.byteLength}`);
+        if (request.headers['x-name'] === 'anna') return permittedCalls(fakeCalls(answers));
+        throw new KommanderError('who are you?', { code: 'WRONG_NODE' });
       },
-    };
-    await using bench = await openBench(
-      {},
-      {
-        admit(request, body) {
-          seen.push(`${request.method} ${request.url} ${body.byteLength}`);
-          if (request.headers['x-name'] === 'anna') return permittedCalls(fakeCalls(answers));
-          throw new KommanderError('who are you?', { code: 'WRONG_NODE' });
-        },
-      },
-    );
-    const garbage = framed(Buffer.from('no message'));
-    const refused = await call(bench, propose, garbage);
-    assert.equal(refused.trailers['kommander-code'], 'WRONG_NODE');
-    assert.equal(refused.trailers['grpc-message'], 'WRONG_NODE:%20who%20are%20you?');
-    assert.equal((await callHttp1(bench, propose, '{')).json.message, 'WRONG_NODE: who are you?');
-    assert.equal(proposed.length, 0);
-    const body = framed(proposal(3));
-    const taken = await call(bench, propose, body, { 'x-name': 'anna' });
-    assert.equal(taken.trailers['grpc-status'], '0');
-    assert.deepEqual(seen, [
-      `POST ${propose} ${garbage.byteLength}`,
-      `POST ${propose} 1`,
-      `POST ${propose} ${body.byteLength}`,
-    ]);
-    assert.equal((await call(bench, '/grpc.health.v1.Health/Check')).trailers['grpc-status'], '0');
-  },
-);
+    },
+  );
+  const garbage = framed(Buffer.from('no message'));
+  const refused = await call(bench, propose, garbage);
+  assert.equal(refused.trailers['kommander-code'], 'WRONG_NODE');
+  assert.equal(refused.trailers['grpc-message'], 'WRONG_NODE:%20who%20are%20you?');
+  assert.equal((await callHttp1(bench, propose, '{')).json.message, 'WRONG_NODE: who are you?');
+  assert.equal(proposed.length, 0);
+  const body = framed(proposal(3));
+  const taken = await call(bench, propose, body, { 'x-name': 'anna' });
+  assert.equal(taken.trailers['grpc-status'], '0');
+  assert.deepEqual(seen, [
+    `POST ${propose} ${garbage.byteLength}`,
+    `POST ${propose} 1`,
+    `POST ${propose} ${body.byteLength}`,
+  ]);
+  assert.equal((await call(bench, '/grpc.health.v1.Health/Check')).trailers['grpc-status'], '0');
+});
 
-test('a bug of the node is in its log, and nothing of it in the answer', waiting, async () => {
+test('a bug of the node is in its log, and nothing of it in the answer', async () => {
   await using bench = await openBench({
     statusJson() {
       throw new TypeError('a secret');

@@ -33,7 +33,7 @@ interface Attack {
 
 /** Runs an attack, and then checks that the node still serves a good peer. */
 function rule(name: string, body: (attack: Attack) => Promise<void>): void {
-  test(name, { timeout: 20_000 }, async () => {
+  test(name, async () => {
     const transports: NetworkTransport[] = [];
     const bench = transportBench({
       make: () => {

@@ -39,8 +39,6 @@ import {
 } from '../generated/kommander/v1/raft_pb.ts';
 import { grpcTransport } from '../grpc.ts';
 
-const waiting = { timeout: 20_000 };
-
 function openBench(): TransportBench {
   return transportBench({
     make: () => grpcTransport({ backoffMsMin: 5, backoffMsMax: 20, seed: 1 }),
@@ -51,7 +49,7 @@ function openBench(): TransportBench {
 }
 
 function rule(name: string, body: (node: BenchNode, bench: TransportBench) => Promise<void>): void {
-  test(name, waiting, async () => {
+  test(name, async () => {
     const bench = openBench();
     try {
       await body(await bench.node({ nodeId: 'a' }), bench);
@@ -312,7 +310,7 @@ rule(
   },
 );
 
-test('an error while making the status fails only that call', waiting, async () => {
+test('an error while making the status fails only that call', async () => {
   const transport = grpcTransport();
   const endpoint = await transport.open({
     identity: { clusterId: 'contract', nodeId: 'a', incarnation: 1, startId: 'one' },

@@ -16,9 +16,7 @@ import { checkedOptions } from '../shared/transport-options.ts';
 import { PeerAddresses } from './peer-addresses.ts';
 import { openPeerSession } from './peer-session.ts';
 
-test('a session ends when its secret is removed, also while it finishes', {
-  timeout: 10_000,
-}, async (t) => {
+test('a session ends when its secret is removed, also while it finishes', async (t) => {
   const server = createHttp2Server();
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');

@@ -29,7 +29,7 @@ interface Caller {
 }
 
 function rule(name: string, body: (caller: Caller) => Promise<void>): void {
-  test(name, { timeout: 20_000 }, async () => {
+  test(name, async () => {
     const bench = transportBench({
       make: () => restTransport({ seed: 1 }),
       listen: '127.0.0.1:0',

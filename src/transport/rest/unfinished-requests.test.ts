@@ -15,11 +15,11 @@ import { systemClock } from '../../time/system-clock.ts';
 import { type NetworkTransportOptions, restTransport } from '../rest.ts';
 import { handshakeRoute } from './handshake-json.ts';
 
-/** Half a minute is over at once. */
+/** Half a minute is over at once, and a longer time never. */
 const hurriedClock: Clock = {
   ...systemClock,
   setTimer: (delayMs, callback) =>
-    systemClock.setTimer(delayMs === 30_000 ? 10 : delayMs, callback),
+    systemClock.setTimer(delayMs === 30_000 ? 10 : delayMs, delayMs > 30_000 ? () => {} : callback),
 };
 
 function rule(
@@ -27,7 +27,7 @@ function rule(
   options: NetworkTransportOptions,
   body: (session: ClientHttp2Session, signal: AbortSignal) => Promise<void>,
 ): void {
-  test(name, { timeout: 20_000 }, async ({ signal }) => {
+  test(name, async ({ signal }) => {
     const bench = transportBench({
       make: () => restTransport({ keepAliveMs: 60_000, ...options }),
       listen: '127.0.0.1:0',

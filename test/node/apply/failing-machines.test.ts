@@ -14,7 +14,6 @@ import { memoryNetwork } from '../../../src/transport/memory.ts';
 import { memoryWal } from '../../../src/wal/memory.ts';
 
 const endpoint = '127.0.0.1:1';
-const waiting = { timeout: 20_000 };
 
 interface Called extends AsyncDisposable {
   readonly calls: NodeCalls;
@@ -42,22 +41,18 @@ async function openCalled(machine: StateMachine): Promise<Called> {
   };
 }
 
-test(
-  'an accepts() that promises its answer accepts nothing, and its failure harms nobody',
-  waiting,
-  async () => {
-    const accepts = (async () => {
-      throw new Error('no command');
-    }) as unknown as () => boolean;
-    await using called = await openCalled({ apply: () => {}, accepts });
-    const written = called.calls.propose({ partitionId: 1, type: 'any', data: new Uint8Array(1) });
-    await assert.rejects(written, { code: 'REQUEST_REFUSED', message: /promise/ });
-    // A rejection that nobody takes is told behind the turn, and ends the process.
-    await new Promise((resolve) => setImmediate(resolve));
-  },
-);
+test('an accepts() that promises its answer accepts nothing, and its failure harms nobody', async () => {
+  const accepts = (async () => {
+    throw new Error('no command');
+  }) as unknown as () => boolean;
+  await using called = await openCalled({ apply: () => {}, accepts });
+  const written = called.calls.propose({ partitionId: 1, type: 'any', data: new Uint8Array(1) });
+  await assert.rejects(written, { code: 'REQUEST_REFUSED', message: /promise/ });
+  // A rejection that nobody takes is told behind the turn, and ends the process.
+  await new Promise((resolve) => setImmediate(resolve));
+});
 
-test('a query that is never answered ends with its caller', waiting, async () => {
+test('a query that is never answered ends with its caller', async () => {
   await using called = await openCalled({ apply: () => {}, query: () => new Promise(() => {}) });
   const leaving = new AbortController();
   const read = called.calls.read({
@@ -68,7 +63,7 @@ test('a query that is never answered ends with its caller', waiting, async () =>
   await assert.rejects(read, { code: 'ABORTED', mayHaveCommitted: false });
 });
 
-test('the queries by which operators read any data are not for programs', waiting, async () => {
+test('the queries by which operators read any data are not for programs', async () => {
   await using called = await openCalled({ apply: () => {}, query: (request) => request });
   const read = (name: string) => {
     const query = encodeRequest({ name, key: '', firstVersion: 1, lastVersion: 1, inputs: [] }, 0);

@@ -28,9 +28,7 @@ await node.close();
 await open(() => { throw new Error('no machine'); }).catch(({ message }) => console.log(message));
 `;
 
-test('an open node keeps its process alive until it is closed; one that did not open does not', {
-  timeout: 90_000,
-}, async () => {
+test('an open node keeps its process alive until it is closed; one that did not open does not', async () => {
   const { stdout } = await promisify(execFile)(
     process.execPath,
     ['--input-type=module', '--eval', script],

@@ -7,7 +7,7 @@ import { once } from 'node:events';
 import { copyFileSync, readFileSync } from 'node:fs';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { connect } from 'node:tls';
+import { connect, TLSSocket } from 'node:tls';
 import { promisify } from 'node:util';
 import { writeCertificates } from '../../../src/cli/certificates/certificates.ts';
 import {
@@ -25,6 +25,7 @@ import { NodeProcess } from '../../support/node-process.ts';
 import { freePorts } from '../../support/ports.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 import { until } from '../../support/until.ts';
+import { expectWarnings } from '../../support/warnings.ts';
 import { fakeService, openFakeApi } from '../fake-node.ts';
 import { rawClient } from './support.ts';
 
@@ -108,10 +109,8 @@ test('where tokens are asked for too, a certificate is not enough (slow)', async
   assert.match((await ask(`${url}/v1/status`, onlyToken))[1], /"no-certificate"/);
 });
 
-test('who says nothing instead of a greeting of TLS has no more time than for headers', {
-  // Shorter than the default time for a handshake.
-  timeout: 9_000,
-}, async (t) => {
+test('who says nothing instead of a greeting of TLS has no more time than for headers', async (t) => {
+  const timeouts = t.mock.method(TLSSocket.prototype, 'setTimeout');
   const tls = { mode: 'tls', files: filesIn(await certificates(t)) } as const;
   const api = await openFakeApi({
     listen: '127.0.0.1:0',
@@ -121,6 +120,7 @@ test('who says nothing instead of a greeting of TLS has no more time than for he
   t.after(() => api.close());
   const { closed } = await rawClient(t, api.endpoint);
   await closed;
+  assert.equal(timeouts.mock.calls.at(-1)?.arguments[0], 100);
 });
 
 test('a connection over TLS on which no request was begun is closed without an answer', async (t) => {
@@ -189,6 +189,7 @@ test('what is no TLS, or an older one, gets no answer, and a handshake that neve
 });
 
 test('a node whose both doors ask for certificates is asked by commands that have one (slow)', async (t) => {
+  expectWarnings(t, 'http-callers-refused');
   const directory = await certificates(t);
   const [port] = await freePorts(1);
   const { certificateFile, keyFile } = filesIn(directory);

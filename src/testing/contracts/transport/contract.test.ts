@@ -80,7 +80,7 @@ for (const [name, make] of Object.entries(networkTransports)) {
           // The system's buffers take a hundred thousand small frames before an outbox fills.
           const fillsSocket = make === socketTransport && rule === 'an outbox is bounded in frames';
           const mark = security === undefined && !fillsSocket ? '' : ' (slow)';
-          test(`${name} ${how}: ${rule}${mark}`, { timeout: 20_000 }, body);
+          test(`${name} ${how}: ${rule}${mark}`, body);
         },
       },
       async () => ({
@@ -94,8 +94,5 @@ for (const [name, make] of Object.entries(networkTransports)) {
 }
 
 for (const [name, open] of Object.entries(subjects)) {
-  transportContract(
-    { test: (rule, body) => test(`${name}: ${rule}`, { timeout: 20_000 }, body) },
-    open,
-  );
+  transportContract({ test: (rule, body) => test(`${name}: ${rule}`, body) }, open);
 }
