@@ -7,6 +7,7 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { fileURLToPath } from 'node:url';
 import { seededRandom } from '../../src/base/random.ts';
 import { type BackupStatus, openNode, restoreBackup } from '../../src/index.ts';
 import { segmentWal } from '../../src/wal/segment.ts';
@@ -23,7 +24,7 @@ const restoreCount = 20;
 const stageMs = sized(1_500, 6_000);
 const place = { region: s3.s3Region, key: '0f'.repeat(32) };
 const bucket = `s3://${s3.s3Bucket}/wallet`;
-const program = join(import.meta.dirname, '../fixtures/wallet-node.ts');
+const program = fileURLToPath(new URL('../fixtures/wallet-node.ts', import.meta.url));
 
 interface Member {
   /** The node's first message answers no request. */

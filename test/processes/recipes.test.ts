@@ -3,8 +3,8 @@
 // Slow: it waits for real seconds.
 
 import assert from 'node:assert/strict';
-import { join } from 'node:path';
 import { test } from 'node:test';
+import { fileURLToPath } from 'node:url';
 import {
   openRecipes,
   type RunningJob,
@@ -19,7 +19,7 @@ import { until } from '../support/until.ts';
 test('the run and the jobs of a killed leader are repeated, and it loses its lock and its entry', async (t) => {
   await using nodes = await realNodes(['a', 'b', 'c']);
   const options = JSON.stringify({ nodeId: 'a', members: nodes.members, data: nodes.at('a') });
-  const program = join(import.meta.dirname, '../fixtures/scheduling-node.ts');
+  const program = fileURLToPath(new URL('../fixtures/scheduling-node.ts', import.meta.url));
   await using leader = new NodeProcess([program, options], { t, ipc: true });
   const hanging = leader.message<ScheduleRun>();
   const open = (id: string) => nodes.open(id, { stateMachine: recipeMachine });

@@ -80,9 +80,9 @@ async function dropPackets({ namespace }: Machine, match: string, forMs: number)
 }
 
 async function stall(machines: readonly Machine[], forMs: number): Promise<void> {
-  for (const { child } of machines) child.kill('SIGSTOP');
+  for (const { node } of machines) node.child.kill('SIGSTOP');
   await sleep(forMs);
-  for (const { child } of machines) child.kill('SIGCONT');
+  for (const { node } of machines) node.child.kill('SIGCONT');
 }
 
 const faults: Record<string, (one: Machine, all: Machine[], forMs: number) => Promise<void>> = {
