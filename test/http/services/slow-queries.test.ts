@@ -20,7 +20,7 @@ import { memoryLimits } from '../../../src/sqlite/queries/memory.ts';
 import { queryLimits } from '../../../src/sqlite/queries/moved-query.ts';
 import { Session } from '../../../src/sqlite/queries/session.ts';
 import { walLimits } from '../../../src/sqlite/write-ahead-log.ts';
-import { portCluster, portTokens, type RealNodes } from '../../support/real-nodes.ts';
+import { portCluster, portTokens, type RealNodes, realNodes } from '../../support/real-nodes.ts';
 import { until } from '../../support/until.ts';
 
 const numbers = 'WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n WHERE i < ?)';
@@ -347,7 +347,9 @@ test('a slow query moves also before the first command, and ends with its node',
     commands: { double: (db) => void db.run('UPDATE rates SET rate = 2 * rate') },
     queries: { sum: (db, count: number) => db.get(sql, count)?.sum },
   });
-  const own = await portCluster({ a: { machines: { fresh } } });
+  // It does not wait until the node is ready: the queries must meet the initial state.
+  const own = await realNodes(['a'], t);
+  await own.open('a', { machines: { fresh } });
   const service = own.node('a').service(fresh);
   process.env.TMPDIR = path.join(directory, 'missing');
   assert.equal(await service.sum(3_000, patient), 9_003_007);
