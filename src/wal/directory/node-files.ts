@@ -69,6 +69,8 @@ export function closedDirectoryFiles(storePath: string, name: string): Files {
     async claim() {},
     async release() {},
     ...filesIn(join(storePath, name), undefined, fs.constants.O_RDONLY),
+    // A read-only file system may refuse a sync.
+    async syncNames() {},
   };
 }
 

@@ -40,6 +40,8 @@ test('what file systems, systems and people leave in an empty directory is no da
   const path = await folder(t);
   for (const name of left) await mkdir(join(path, name));
   await chmod(join(path, 'lost+found'), 0o000);
+  // Only root could remove it otherwise.
+  t.after(() => chmod(join(path, 'lost+found'), 0o700));
   assert.deepEqual(await dataNamesIn(path), []);
   await claimStoreDirectory(path, format);
   await claimStoreDirectory(path, format);
