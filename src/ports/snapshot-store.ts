@@ -47,7 +47,11 @@ export interface SnapshotStore {
    * @throws SNAPSHOT_CORRUPT it is missing or damaged, or does not match `expected`
    */
   open(name: string, expected: SnapshotFacts): Promise<SnapshotReader>;
-  /** @throws WAL_FAILED */
+  /**
+   * A snapshot that is listed as finished is durable, even if its `finish` never resolved.
+   *
+   * @throws WAL_FAILED
+   */
   list(): Promise<readonly StoredSnapshot[]>;
   /** Removes a snapshot, finished or not. Does nothing if it does not exist. @throws WAL_FAILED */
   remove(name: string): Promise<void>;

@@ -234,6 +234,23 @@ test('after a power loss at any moment a snapshot is complete, or can be resumed
   assert.ok(resumedCount > seeds.length / 2, `${resumedCount} times a part of it was there`);
 });
 
+test('a snapshot that is listed as finished after a kill at any moment survives a power loss', async () => {
+  let unreportedCount = 0;
+  for (const seed of seedsOf(10, 100)) {
+    for (let diesAt = 0; ; diesAt++) {
+      const disk = newDisk(seed * 1_000 + diesAt);
+      const { files, died } = mortal(disk.attach(systemClock), diesAt);
+      if ((await Promise.race([stored(files, sample(10)), died])) !== undefined) break;
+      const listed = await fileSnapshots(disk.attach(systemClock)).list();
+      if (!listed.some(({ isFinished }) => isFinished)) continue;
+      unreportedCount += 1;
+      disk.losePower();
+      assert.deepEqual(await fileSnapshots(disk.attach(systemClock)).list(), listed);
+    }
+  }
+  assert.ok(unreportedCount > 0);
+});
+
 test('a snapshot is synced as it grows, so that no sync has much to do (slow)', async () => {
   const inner = memoryFiles();
   let unsyncedBytes = 0;

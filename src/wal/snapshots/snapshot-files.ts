@@ -124,7 +124,10 @@ export function fileSnapshots(
       withTypedErrors('', async () => {
         await claim();
         const names = (await files.names?.()) ?? (await files.list()).map(({ name }) => name);
-        return names.flatMap(storedSnapshot);
+        const snapshots = names.flatMap(storedSnapshot);
+        // A writer may have ended between renaming its file and syncing the new name.
+        if (snapshots.some(({ isFinished }) => isFinished)) await files.syncNames();
+        return snapshots;
       }),
     remove: (name) =>
       withTypedErrors(name, async () => {
