@@ -347,9 +347,9 @@ test('a slow query moves also before the first command, and ends with its node',
     commands: { double: (db) => void db.run('UPDATE rates SET rate = 2 * rate') },
     queries: { sum: (db, count: number) => db.get(sql, count)?.sum },
   });
-  // It does not wait until the node is ready: the queries must meet the initial state.
+  // The leader ends the initial state at its next tick, so ticks are as rare as they can be.
   const own = await realNodes(['a'], t);
-  await own.open('a', { machines: { fresh } });
+  await own.open('a', { machines: { fresh }, tickMs: 10_000 });
   const service = own.node('a').service(fresh);
   process.env.TMPDIR = path.join(directory, 'missing');
   assert.equal(await service.sum(3_000, patient), 9_003_007);
