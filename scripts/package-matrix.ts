@@ -4,6 +4,7 @@
 // on the newest of each line since, and a larger program with each toolchain. Of the parts,
 // `guides` runs the examples that need Fastify, Vitest or Jest, `example` kills the leader of
 // examples/replicated-log.ts, and `pnpm` and `start` run the README's commands on a fresh clone.
+// `readme` runs its examples from the packed file on this Node.js alone.
 
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readdirSync, rmSync, statSync, writeFileSync } from 'node:fs';
@@ -24,7 +25,7 @@ import { installedCommand, quiet } from './installed-command.ts';
 const downloadBytesMax = 100_000_000;
 
 const pnpmVersion = '12.31.0';
-const parts = ['guides', 'example', 'pnpm', 'start'];
+const parts = ['readme', 'guides', 'example', 'pnpm', 'start'];
 
 const given = process.argv.slice(2);
 const chosen =
@@ -39,6 +40,7 @@ try {
   const [archive = ''] = readdirSync(scratch).filter((file) => file.endsWith('.tgz'));
   const packed = path.join(scratch, archive);
   const project = await tryInstallation('packed', [packed]);
+  if (chosen.includes('readme')) await tryReadme('packed', { node: process.execPath, project });
   for (const toolchain of toolchains.filter(({ tool }) => chosen.includes(tool))) {
     const { name, tool } = toolchain;
     const command = installedCommand(tool, toolVersions[tool]);

@@ -19,8 +19,9 @@ const slowFileMark = /^\/\/ Slow: /m;
  */
 const sharingFolders = [
   ['test/node', 'test/services', 'test/sqlite', 'test/backup', 'test/recipes', 'test/key-value'],
-  ['test/simulation'],
   ['src'],
+  ['test/simulation'],
+  ['test/compatibility'],
   ['test/workflows'],
   ['test/server'],
   ['test/offline'],
@@ -30,7 +31,13 @@ const sharingFolders = [
   ['test/raft/paper'],
 ];
 /** Here the slow files share a process too: alone, they spend half their time warming up. */
-const sharingSlowFolder = 'test/workflows/';
+const sharingSlowFolders = [
+  'test/backup/cluster',
+  'test/node',
+  'test/services',
+  'test/simulation',
+  'test/workflows',
+];
 /** What makes a file of those folders run alone. */
 const reasonsToRunAlone = [
   // A shared process may end its run while such a file still waits, and then lose its tests.
@@ -142,7 +149,8 @@ function sourceOf(file) {
 /** @param {string} file */
 function runsAlone(file) {
   const source = sourceOf(file);
-  if (slowFileMark.test(source) && !file.startsWith(sharingSlowFolder)) return true;
+  const mayShare = sharingSlowFolders.some((folder) => file.startsWith(`${folder}/`));
+  if (slowFileMark.test(source) && !mayShare) return true;
   return reasonsToRunAlone.some((reason) => reason.test(source));
 }
 

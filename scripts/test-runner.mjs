@@ -14,11 +14,11 @@ export const watchdogOption = '--test-global-setup=./scripts/test-watchdog.mjs';
 /**
  * Sets the variables that the runner and its tests inherit.
  *
- * @param {number} timeoutMs for one test
+ * @param {number} timeoutMs for one test; it only ends one that hangs
  * @param {string} reporter
  * @returns {readonly string[]} the options of Node.js
  */
-export function prepareRunner(timeoutMs = 120_000, reporter = 'spec') {
+export function prepareRunner(timeoutMs = 300_000, reporter = './scripts/test-reporter.mjs') {
   // Every test file and every node of a test is a process that loads the same sources: compiled
   // once, each starts in half the time.
   process.env.NODE_COMPILE_CACHE ??= path.join(root, '.kommander/compile-cache');

@@ -41,6 +41,7 @@ const named = [
   ...new Set(found.flatMap(({ pattern, files }) => (files.length > 0 ? files : pattern))),
 ];
 
+const selected = selection();
 if (areFolders && !needBuild(named)) install();
 else build();
 // Where the packaged Node.js cannot run, as on Alpine, the system's may be 22. It has neither
@@ -48,13 +49,10 @@ else build();
 const isNode22 = nodePath() === process.execPath && process.versions.node.startsWith('22.');
 const usualTimeoutMs = isNode22 ? 600_000 : undefined;
 become([
-  ...prepareRunner(
-    isSoak ? 7_200_000 : usualTimeoutMs,
-    isQuick ? './scripts/test-reporter.mjs' : 'spec',
-  ),
+  ...prepareRunner(isSoak ? 7_200_000 : usualTimeoutMs, isQuick ? undefined : 'spec'),
   isNode22 ? '--import=./test/support/using-declarations.ts' : watchdogOption,
   ...options,
-  ...selection(),
+  ...selected,
 ]);
 
 function selection() {

@@ -1,44 +1,37 @@
 # The parts of `.ci/run`, each as a job of its own, and the quick tests on other platforms.
+# The nightly run has all parts of `.ci/run all`.
 name: CI
 
 on:
   push:
     branches: [main]
   pull_request:
+  schedule:
+    - cron: "43 1 * * *"
+  workflow_dispatch:
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: ${{ github.event_name == 'pull_request' }}
 
 jobs:
-  part:
+  gate:
     name: ${{ matrix.part }}
     runs-on: ubuntu-24.04
     timeout-minutes: 40
-    container:
-      # Debian has the programs that the tests need. Node.js 20 only installs the project's own.
+    # Debian has the programs that the tests need. Node.js 20 only installs the project's own.
+    container: &debian
       image: node:20-bookworm
       # Tests mount small file systems, make network namespaces and trace system calls.
       options: --privileged --init
     strategy:
       fail-fast: false
       matrix:
-        part:
-          - verify
-          - test
-          - slow-tests
-          - slow-files
-          - node-22
-          - node-26
-          - accidents
-          - tabs
-          - next-app
-          - upgrades
-          - package
-    steps:
+        part: [test, verify, slow-tests, slow-files, upgrade, installation]
+    steps: &steps
       - uses: actions/checkout@v4
         with:
           # The tests of upgrades build earlier releases from the history.
@@ -49,7 +42,35 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none
-      - run: .ci/run ${{ matrix.part }}
+      - name: Get the scenarios of etcd/raft
+        uses: actions/checkout@v4
+        with:
+          repository: etcd-io/raft
+          ref: v3.7.0
+          path: .kommander/etcd-raft
+          persist-credentials: false
+      - run: ETCD_RAFT_DATA="$PWD/.kommander/etcd-raft" .ci/run ${{ matrix.part }}
+
+  nightly:
+    name: ${{ matrix.part }}
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    container: *debian
+    strategy:
+      fail-fast: false
+      matrix:
+        part:
+          - nightly-files
+          - compiler
+          - node-22
+          - node-26
+          - accidents
+          - tabs
+          - next-app
+          - older-upgrades
+          - package
+    steps: *steps
 
   platform:
     name: npm test on ${{ matrix.runner }}

@@ -2,10 +2,18 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
-import { readFileSync, symlinkSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { globSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { join, sep } from 'node:path';
 import { test } from 'node:test';
 import { parse } from 'yaml';
+import {
+  compilerPaths,
+  gateParts,
+  gatePaths,
+  nightlyParts,
+  runtimeFiles,
+} from '../../scripts/test-parts.ts';
+import { hasSlowTests, isSlowFile, testFiles } from '../../scripts/test-processes.mjs';
 import { lacks } from '../support/needs.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -13,18 +21,39 @@ const root = join(import.meta.dirname, '../..');
 const read = (file: string): string => readFileSync(join(root, file), 'utf8');
 
 test('the workflow of GitHub has a job for every part of CI', () => {
-  const { stderr } = spawnSync(process.execPath, ['scripts/test-all.ts', 'unknown'], {
-    cwd: root,
-    encoding: 'utf8',
-  });
-  const slowParts = /choose (.+)/.exec(stderr)?.[1]?.split(', ') ?? [];
   const { jobs } = parse(read('.github/workflows/ci.yml')) as {
-    jobs: { part: { strategy: { matrix: { part: string[] } } } };
+    jobs: Record<'gate' | 'nightly', { strategy: { matrix: { part: string[] } } }>;
   };
-  assert.deepEqual(
-    jobs.part.strategy.matrix.part.toSorted(),
-    ['verify', 'test', ...slowParts].toSorted(),
+  const [gate = [], nightly] = [gateParts, nightlyParts].map((parts) =>
+    parts.map(({ name }) => name),
   );
+  assert.deepEqual(jobs.gate.strategy.matrix.part, ['test', 'verify', ...gate]);
+  assert.deepEqual(jobs.nightly.strategy.matrix.part, nightly);
+});
+
+test('every test file belongs to a run: the quick one, and one part if it has slow tests', () => {
+  const files = globSync('{benchmarks,deploy,scripts,src,test}/**/*.test.*[jt]s', { cwd: root })
+    .map((file) => file.replaceAll(sep, '/'))
+    .sort();
+  assert.deepEqual(testFiles(), files);
+  assert.deepEqual(
+    [...gateParts, ...nightlyParts].flatMap((part) => part.files ?? []).sort(),
+    files.filter((file) => isSlowFile(file) || hasSlowTests(file)),
+  );
+});
+
+test('every path that assigns tests to a part still selects one', () => {
+  const files = testFiles();
+  for (const start of [...gatePaths, ...compilerPaths])
+    assert.ok(
+      files.some((file) => file.startsWith(start)),
+      start,
+    );
+  for (const pattern of runtimeFiles)
+    assert.ok(
+      files.some((file) => pattern.test(file)),
+      pattern.source,
+    );
 });
 
 test('CI fails if a program that tests need cannot be installed (slow)', {
