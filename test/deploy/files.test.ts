@@ -2,6 +2,7 @@
 // tells ready from unready. `npm run test:deploy` runs the recipes.
 
 import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { totalmem } from 'node:os';
 import path from 'node:path';
@@ -106,9 +107,9 @@ test('every recipe has a memory limit, and leaves the heap to the same option of
 
 test('the option of the image gives the heap three quarters of the memory', {
   skip: lacks('Linux'),
-}, async () => {
-  const option = `NODE_OPTIONS=${imageEnvironment().NODE_OPTIONS}`;
-  const heapBytes = Number(await run('env', option, process.execPath, '-p', heapLimitCode));
+}, () => {
+  const env = { ...process.env, NODE_OPTIONS: imageEnvironment().NODE_OPTIONS };
+  const heapBytes = Number(execFileSync(process.execPath, ['-p', heapLimitCode], { env }));
   checkHeap(heapBytes, Math.min(process.constrainedMemory() || totalmem(), totalmem()));
 });
 
