@@ -47,10 +47,13 @@ test('a session ends when its secret is removed, also while it finishes', async 
   const endpoint = `127.0.0.1:${(server.address() as AddressInfo).port}`;
   const target = { peer: 'b', endpoint, lane: Lane.bulk, addresses: new PeerAddresses() };
   const inbound = once(server, 'session') as Promise<[Http2Session]>;
-  await new Promise<void>((resolve) => {
+  const outbound = await new Promise<Http2Session>((resolve) => {
     // A connection that finishes does not hear what it is told.
     const ignored = { onRefused: () => {}, onGoAway: () => {}, onLost: () => {} };
-    openPeerSession(node, target, { onConnected: resolve, ...ignored });
+    const opened = openPeerSession(node, target, {
+      onConnected: () => resolve(opened),
+      ...ignored,
+    });
   });
   const [session] = await inbound;
   session.on('error', () => {}); // it may end with a reset
@@ -59,9 +62,10 @@ test('a session ends when its secret is removed, also while it finishes', async 
   });
   secrets = [...secrets, secretOf('second')];
   change();
-  assert.equal(session.destroyed, false);
+  assert.equal(outbound.destroyed, false);
   secrets = secrets.slice(1);
   change();
+  assert.equal(outbound.destroyed, true);
   await ended;
 });
 

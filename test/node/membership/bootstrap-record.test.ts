@@ -37,12 +37,7 @@ test('a cluster forms only when all of its first members have accepted (slow)', 
 test('a cluster of one forms by itself', async () => {
   await using cluster = nodeCluster({ nodes: 1 });
   await cluster.openAll();
-  await cluster.drive(
-    cluster
-      .node('a')
-      .replicate(1, 'put', text('x'))
-      .catch(() => {}),
-  );
+  await cluster.drive(cluster.node('a').replicate(1, 'put', text('x')));
   assert.equal(await cluster.leader(), 'a');
 });
 

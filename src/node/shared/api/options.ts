@@ -158,8 +158,8 @@ export interface NodeOptions {
   readonly heartbeatTicks?: number;
   /**
    * Ticks without a leader before an election. Each wait is random, between this number and twice
-   * as many, and grows while the node stalls or elections fail. Range: 3 to 10,000, and at least
-   * 3 × `heartbeatTicks`. Default: 20.
+   * as many, and grows while nodes stall or requests for votes are unanswered. Range: 3 to 10,000,
+   * and at least 3 × `heartbeatTicks`. Default: 20.
    */
   readonly electionTicks?: number;
   /**
