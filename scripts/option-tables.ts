@@ -17,6 +17,7 @@ import { nodeOptionTable } from '../src/node/shared/options.ts';
 import { directoryOptionTable, servingOptionTable } from '../src/open/options.ts';
 import { transportOptionTable } from '../src/transport/shared/transport-options.ts';
 import { fail, root } from './bootstrap.mjs';
+import { optionSubjects } from './option-subjects.ts';
 import { tableOf, withTable } from './options-reference.ts';
 
 interface OptionSet {
@@ -31,10 +32,16 @@ interface ReferenceTable {
   readonly page: string;
   /** The file of the interfaces, which the page names above the table. */
   readonly source: string;
+  /** Tells the tables of one source apart. */
+  readonly subject?: string;
   readonly sets: readonly OptionSet[];
 }
 
 const options = 'docs/reference/options.md';
+const nodeRowsBySubject = Map.groupBy(
+  Object.entries(nodeOptionTable),
+  ([name]) => optionSubjects[name as keyof typeof optionSubjects],
+);
 const referenceTables: readonly ReferenceTable[] = [
   {
     page: options,
@@ -44,11 +51,12 @@ const referenceTables: readonly ReferenceTable[] = [
       { table: servingOptionTable, types: ['ServingOptions'] },
     ],
   },
-  {
+  ...Array.from(nodeRowsBySubject, ([subject, rows]) => ({
     page: options,
     source: 'src/node/shared/api/options.ts',
-    sets: [{ table: nodeOptionTable, types: ['NodeOptions'] }],
-  },
+    subject,
+    sets: [{ table: Object.fromEntries(rows), types: ['NodeOptions'] }],
+  })),
   {
     page: options,
     source: 'src/transport/shared/transport-options.ts',
@@ -89,7 +97,7 @@ export function optionTableFiles(): Map<string, string> {
   const files = new Map<string, string>();
   const textOf = (file: string): string =>
     files.get(file) ?? readFileSync(path.join(root, file), 'utf8');
-  for (const { page, source, sets } of referenceTables) {
+  for (const { page, source, subject, sets } of referenceTables) {
     /** Equal rows of several sets are shown once. */
     const rows = new Map<string, { name: string; owners: string[]; cells: string[] }>();
     for (const { of, table, types } of sets) {
@@ -108,7 +116,8 @@ export function optionTableFiles(): Map<string, string> {
       ...(hasOwners ? [owners.join(', ')] : []),
       ...cells.map((cell) => linkedFrom(page, cell)),
     ]);
-    files.set(page, withTable(textOf(page), source, tableOf([head, ...body])));
+    const label = subject === undefined ? source : `${source} (${subject})`;
+    files.set(page, withTable(textOf(page), label, tableOf([head, ...body])));
   }
   return files;
 }

@@ -53,7 +53,7 @@ declare global {
 
 /** What the examples in comments presume. */
 const aroundComments = `
-import { command, defineMachine, openNode, query, sharedNode } from 'kommander';
+import { command, defineMachine, openNode, query, sharedNode, type StateMachine } from 'kommander';
 import { createClient, createServiceClient } from 'kommander/client';
 import { openRecipes, type Recipes, recipeMachine } from 'kommander/recipes';
 import { sqlCalls, sqlite } from 'kommander/sqlite';
@@ -73,10 +73,10 @@ const wallets = defineMachine({
 const inComments: readonly Example[] = globSync('src/**/*.ts', { cwd: root }).flatMap((file) =>
   [
     ...read(file).matchAll(
-      /\* @example\n(.*?)^ *\*(?:\/| @.*?\*\/)\s*(?:export function )?(\w+)/gms,
+      /\* @example\n(.*?)^ *(?=\*(?:\/| @.*?\*\/)\s*(?:export function )?(\w+))/gms,
     ),
-  ].map(([, lines = '', name = '']) => ({
-    name: `comments/${file.replaceAll(/\W/g, '-')}/${name}`,
+  ].map(([, lines = '', name = ''], at) => ({
+    name: `comments/${file.replaceAll(/\W/g, '-')}-${at}/${name}`,
     language: 'ts',
     text: `${aroundComments}{\n${lines.replaceAll(/^ *\*/gm, '')}}`,
   })),

@@ -78,9 +78,11 @@ export async function readmeExamples(): Promise<Record<'log' | 'service', Readme
   };
 }
 
-/** The README's command that begins so, with the path of a clone in it. */
+/** The README's command that begins so, or else the manual's, with the path of a clone in it. */
 export function readmeCommand(start: string, clone: string): string {
-  const lines = read('README.md').split('\n');
+  const lines = ['README.md', 'docs/start/installation.md'].flatMap((page) =>
+    read(page).split('\n'),
+  );
   const line = lines.find((each) => each.startsWith(`${start} `));
   if (line === undefined) throw new Error(`the README has no command ${start}`);
   return line.replace('/path/to/the/clone', clone);
