@@ -51,7 +51,7 @@ try {
   await once(suite, 'exit');
   process.exitCode = suite.exitCode ?? 1;
 } finally {
-  await server.end('SIGKILL');
+  await server[Symbol.asyncDispose]();
   rmSync(data, { recursive: true, force: true });
 }
 

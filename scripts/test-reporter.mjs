@@ -23,6 +23,7 @@ const clearLine = process.stdout.isTTY ? '\r\x1b[K' : '';
  * @property {string[]} output
  * @property {string[]} failures
  * @property {boolean} hasEnded
+ * @property {boolean} [isComplete] it has reported all its tests, or its own failure
  *
  * @typedef {object} Run
  * @property {Map<string, TestProcess>} processes by the file that the runner starts
@@ -53,7 +54,9 @@ export default async function* report(events) {
     // The runner reports an exception outside of all tests only in this way.
     else if (type === 'test:diagnostic' && data.file !== undefined)
       noteOutput(source, `${data.message}\n`);
-    else if (type === 'test:dequeue' && data.nesting === 0) source.topName = data.name;
+    else if (type === 'test:summary' && data.file !== undefined) source.isComplete = true;
+    else if (type === 'test:dequeue' && data.nesting === 0 && !isOfFile(data))
+      source.topName = data.name;
     // A failed `after` at the top of a file has no other event, and may follow its folder's line.
     else if (type === 'test:fail' && isOfFile(data) && !('exitCode' in data.details.error))
       yield noteFailure(source, {
@@ -72,7 +75,9 @@ export default async function* report(events) {
   for (const [file, ms] of run.msByFile)
     if (ms > listedFileMs) yield `ℹ ${Math.round(ms / 1_000)} s for ${file}\n`;
   yield* totals;
-  for (const { failures, output } of run.processes.values()) {
+  for (const [entry, each] of run.processes) {
+    if (!each.isComplete) noteEarlyExit(entry, each);
+    const { failures, output } = each;
     yield* failures;
     if (failures.length > 0 && output.length > 0)
       yield `  the last output of its process:\n${output.join('')}`;
@@ -88,7 +93,7 @@ function newRun(entries) {
   const run = { processes: new Map(), folders: new Map(), msByFile: new Map(), testCount: 0 };
   for (const entry of entries) {
     const files = filesOf(entry);
-    const start = { lastFile: files[0] ?? entry, topName: '', hasEnded: false };
+    const start = { lastFile: files[0] ?? entry, topName: 'none', hasEnded: false };
     run.processes.set(entry, { ...start, files, output: [], failures: [] });
     for (const name of files.map(folderOf))
       run.folders.set(name, { passed: 0, failed: 0, skipped: 0, 'failed process': 0 });
@@ -137,6 +142,7 @@ function* endProcess(run, source, ending) {
   const names = [...new Set(source.files.map(folderOf))];
   const error = source.failures.length > 0 ? ownError(ending) : ending.details.error;
   if (error !== undefined) {
+    source.isComplete = true;
     const reason =
       'exitCode' in error && 'signal' in error
         ? `exit code ${inspect(error.exitCode)}, signal ${inspect(error.signal)}`
@@ -164,6 +170,18 @@ function* endProcess(run, source, ending) {
  */
 function noteOutput(source, text) {
   source.output = [...source.output, text].slice(-outputLinesMax);
+}
+
+/**
+ * The runner takes `process.exit(0)` in a test for a success, although no later test has run.
+ *
+ * @param {string} entry
+ * @param {TestProcess} source
+ */
+function noteEarlyExit(entry, source) {
+  process.exitCode = 1;
+  const reason = `it has exited before its last test\nthe last test that began: ${source.topName}`;
+  noteFailure(source, { name: `the process of ${entry}`, reason, command: entry });
 }
 
 /** @param {Run} run */

@@ -17,6 +17,7 @@ import {
   skipWithout,
   startServer,
 } from '../../test/support/registry-servers.ts';
+import { shortTimers } from '../../test/support/short-timers.ts';
 import { until } from '../../test/support/until.ts';
 import { isKommanderError } from '../base/errors.ts';
 import { type EtcdDiscoveryOptions, etcdDiscovery } from './etcd.ts';
@@ -129,8 +130,8 @@ test('etcd: renewing a lease writes nothing that wakes the others (slow)', { ski
 
 test('etcd: a change is heard of by the watch, without asking again (slow)', { skip }, async () => {
   await using etcd = await startEtcd();
-  // The renewals are 20 minutes apart, and nobody asks for 30 s without a change.
-  await using a = await announced(etcd, 'a', { ttlMs: 3_600_000 });
+  // The renewals are 20 minutes apart, and the 30 s after which it would ask again never end.
+  await using a = await announced(etcd, 'a', { ttlMs: 3_600_000, clock: shortTimers });
   await a.knows({});
   for (const nodeId of ['b', 'c', 'd']) {
     await etcd.write(nodeId, endpointOf(nodeId));

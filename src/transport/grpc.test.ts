@@ -15,6 +15,7 @@ import {
 } from 'node:net';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
+import { shortTimers } from '../../test/support/short-timers.ts';
 import { until } from '../../test/support/until.ts';
 import { isKommanderError } from '../base/errors.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -34,13 +35,6 @@ interface RuleParts {
   readonly clock?: Clock;
   readonly make?: typeof grpcTransport;
 }
-
-/** Long timers never fire, so that no rule is met by waiting one out. */
-const shortTimers: Clock = {
-  ...systemClock,
-  setTimer: (delayMs, callback) =>
-    systemClock.setTimer(delayMs, delayMs < 20_000 ? callback : () => {}),
-};
 
 function rule(
   name: string,
@@ -566,6 +560,7 @@ test('a process can exit once its transports are closed (slow)', async () => {
     a.transport.setPeer('down', '127.0.0.1:1');
     await connected.promise;
     await Promise.all([a, b, c].map(({ transport }) => transport.close()));
+    if (process.getActiveResourcesInfo().includes('Timeout')) console.log('a timer is left');
     process.on('exit', () => console.log('left over:', process.getActiveResourcesInfo()
       .filter((name) => !name.includes('Pipe') && !name.includes('TTY')).join()));
   `;

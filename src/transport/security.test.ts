@@ -12,6 +12,7 @@ import { type AddressInfo, connect as connectTcp, createServer, type Socket } fr
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { writeSelfSigned } from '../../test/support/certificates.ts';
+import { shortTimers } from '../../test/support/short-timers.ts';
 import { temporaryDirectory } from '../../test/support/temporary-directory.ts';
 import { must } from '../base/assert.ts';
 import { KommanderError } from '../base/errors.ts';
@@ -36,7 +37,6 @@ import type { SecurityOptions } from './security/security-options.ts';
 import { socketTransport } from './socket.ts';
 import { refusedEvent } from './stream/grpc-framing.ts';
 
-const timeout = 20_000;
 const firstSecret = 'the first secret of this cluster, long';
 const secondSecret = 'the second secret of this cluster, long';
 
@@ -65,15 +65,15 @@ interface SecurityBench extends TransportBench {
 /** One test for each transport. */
 function rule(name: string, body: (bench: SecurityBench, t: TestContext) => Promise<void>): void {
   for (const [kind, make] of Object.entries(transports)) {
-    test(`${kind}: ${name}`, { timeout }, async (t) => {
+    test(`${kind}: ${name}`, async (t) => {
       const opened: NetworkTransport[] = [];
       const benchWith = (clock: Clock): TransportBench =>
         transportBench({
           ...{ make: () => make(undefined), listen: '127.0.0.1:0' },
           ...{ clock, outboxBytesMax: 0 },
         });
-      const bench = benchWith(systemClock);
-      const secured: SecurityBench['secured'] = async (nodeId, security, clock = systemClock) => {
+      const bench = benchWith(shortTimers);
+      const secured: SecurityBench['secured'] = async (nodeId, security, clock = shortTimers) => {
         const transport = make(security);
         opened.push(transport);
         return { ...(await benchWith(clock).open(transport, { nodeId })), transport };
@@ -285,9 +285,7 @@ rule(
   },
 );
 
-test('with mtls a caller without a valid certificate gets no answer, whatever it asks (slow)', {
-  timeout,
-}, async (t) => {
+test('with mtls a caller without a valid certificate gets no answer, whatever it asks (slow)', async (t) => {
   const directory = temporaryDirectory(t);
   await writeCertificates({ directory, nodes: ['a', 'b'], hosts: [] });
   await writeSelfSigned(directory, 'stranger', { dnsNames: ['b'] });
@@ -309,7 +307,7 @@ test('with mtls a caller without a valid certificate gets no answer, whatever it
     });
     const bench = transportBench({
       ...{ make: () => transport, listen: '127.0.0.1:0' },
-      ...{ clock: systemClock, outboxBytesMax: 0 },
+      ...{ clock: shortTimers, outboxBytesMax: 0 },
     });
     const { endpoint } = await bench.node({ nodeId: 'a' });
     const url = `https://${endpoint}`;
@@ -374,7 +372,7 @@ test('a node does not start with the certificate of another node (slow)', async 
   const bench = transportBench({
     make: () => transport,
     listen: '127.0.0.1:0',
-    clock: systemClock,
+    clock: shortTimers,
     outboxBytesMax: 0,
   });
   await assert.rejects(
@@ -438,7 +436,7 @@ async function openLine(target: string) {
   };
 }
 
-test('a refusal without a proof does not stop a node', { timeout }, async () => {
+test('a refusal without a proof does not stop a node', async () => {
   const liar = createHttp2Server();
   liar.on('stream', (stream) => {
     stream.on('error', () => {}); // our node hangs up
@@ -454,7 +452,7 @@ test('a refusal without a proof does not stop a node', { timeout }, async () => 
   const bench = transportBench({
     make: () => transport,
     listen: '127.0.0.1:0',
-    clock: systemClock,
+    clock: shortTimers,
     outboxBytesMax: 0,
   });
   try {
@@ -468,12 +466,10 @@ test('a refusal without a proof does not stop a node', { timeout }, async () => 
   }
 });
 
-test('a connection over REST has one handshake, also while the first one is not answered yet', {
-  timeout,
-}, async () => {
+test('a connection over REST has one handshake, also while the first one is not answered yet', async () => {
   const { clock, timerSet } = watchedClock();
   const common = { make: () => restTransport(quick), listen: '127.0.0.1:0', outboxBytesMax: 0 };
-  const benches = [systemClock, clock].map((time) => transportBench({ ...common, clock: time }));
+  const benches = [shortTimers, clock].map((time) => transportBench({ ...common, clock: time }));
   const [a, silent] = await Promise.all([
     must(benches[1], 'the one of the called node').node({ nodeId: 'a' }),
     must(benches[0], 'the one of the caller').node({ nodeId: 'b' }),
@@ -506,14 +502,12 @@ test('a connection over REST has one handshake, also while the first one is not 
   }
 });
 
-test('nodes that send over gRPC and nodes that send over REST work together', {
-  timeout,
-}, async () => {
+test('nodes that send over gRPC and nodes that send over REST work together', async () => {
   const made = [grpcTransport(quick), restTransport(quick)];
   const bench = transportBench({
     make: () => made.pop() ?? grpcTransport(quick),
     listen: '127.0.0.1:0',
-    clock: systemClock,
+    clock: shortTimers,
     outboxBytesMax: 0,
   });
   try {
@@ -527,14 +521,12 @@ test('nodes that send over gRPC and nodes that send over REST work together', {
   }
 });
 
-test('with a shared secret a call that is not signed is refused, over HTTP/1.1 and HTTP/2 (slow)', {
-  timeout,
-}, async () => {
+test('with a shared secret a call that is not signed is refused, over HTTP/1.1 and HTTP/2 (slow)', async () => {
   const transport = grpcTransport({ ...quick, security: withSecrets(firstSecret) });
   const bench = transportBench({
     make: () => transport,
     listen: '127.0.0.1:0',
-    clock: systemClock,
+    clock: shortTimers,
     outboxBytesMax: 0,
   });
   try {

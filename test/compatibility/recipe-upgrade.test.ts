@@ -59,6 +59,6 @@ test('a queue cannot be paused while a member has release 0.3.0, even one that i
     assert.doesNotMatch(started.map(({ stderr }) => stderr).join(''), /replica-stopped/);
   } finally {
     await client.close();
-    for (const node of started) await node.end('SIGKILL');
+    for (const node of started) await node[Symbol.asyncDispose]();
   }
 });

@@ -46,7 +46,7 @@ test('joins, removals and splits are refused while a node of a release without t
   const directory = await mkdtemp(path.join(tmpdir(), 'kommander-released-'));
   const started: NodeProcess[] = [];
   t.after(async () => {
-    for (const node of started) await node.end('SIGKILL');
+    for (const node of started) await node[Symbol.asyncDispose]();
     await rm(directory, { recursive: true });
   });
   // The nodes of the first release cannot join or leave.
@@ -119,7 +119,7 @@ test('joins, removals and splits are refused while a node of a release without t
     ['a', entryFile],
     ['c', released],
   ] as const) {
-    for (const node of started) await node.end('SIGKILL');
+    for (const node of started) await node[Symbol.asyncDispose]();
     const [data, backup] = [path.join(directory, name), path.join(directory, `backup-${name}`)];
     await rm(data, { recursive: true });
     const alone = ['--members', `${name}=${endpoints[0]}`];

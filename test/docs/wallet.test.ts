@@ -79,7 +79,7 @@ test('a reader builds the wallet on three processes, edits it in place, undoes a
       await Promise.all(ports.slice(0, 4).map(keepBusy));
       await interrupt(reader, [...reader.terminals.keys()]);
     } finally {
-      for (const node of reader.terminals.values()) await node.end('SIGKILL');
+      for (const node of reader.terminals.values()) await node[Symbol.asyncDispose]();
     }
   });
 });

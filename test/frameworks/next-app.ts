@@ -96,7 +96,7 @@ async function deploy(t: TestContext, browser: Browser, cwd: string): Promise<vo
   const client = createClient({ urls, token: shared.TOKEN });
   // A ready node may be between two leaders, if starting Next.js has held up its event loop.
   const leader = await until('the service has a leader', async () => {
-    const { partitions } = await client.status();
+    const { partitions } = await client.status().catch(() => ({ partitions: [] }));
     return servers.find(({ id }) => id === partitions.at(-1)?.leader);
   });
   const [first = leader, second = leader] = servers.filter((server) => server !== leader);

@@ -42,6 +42,13 @@ test('every test file belongs to a run: the quick one, and one part if it has sl
   );
 });
 
+test('no subtest has the mark of slow tests, with which no run would select it', () => {
+  assert.deepEqual(
+    testFiles().filter((file) => /\bt\.test\(\s*.*\(slow\)/.test(read(file))),
+    [],
+  );
+});
+
 test('every path that assigns tests to a part still selects one', () => {
   const files = testFiles();
   for (const start of [...gatePaths, ...compilerPaths])

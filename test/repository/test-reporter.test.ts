@@ -89,3 +89,10 @@ test('an exception after the end of its test is shown (slow)', (t) => {
   ]);
   assert.match(text, /exit code 1, .*the last output of its process:\n.*Error: late/s);
 });
+
+test('a process that exits with 0 before its last test makes the run red (slow)', (t) => {
+  const text = printed(t, [
+    "test('a', () => {}); test('b', () => process.exit(0)); test('c', () => {});",
+  ]);
+  assert.match(text, /✖ the process of DIR\/0\.test\.js\n {2}it has exited before its last test/);
+});

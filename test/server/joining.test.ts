@@ -76,7 +76,7 @@ test('a server says why it waits, ends on SIGTERM, joins, exits when it is remov
       assert.equal(await again.exited, 3);
       assert.match(again.stderr, /empty data directory.*\(NODE_REMOVED\)/);
     } finally {
-      await d.end('SIGKILL');
+      await d[Symbol.asyncDispose]();
     }
   });
 });

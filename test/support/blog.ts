@@ -90,7 +90,7 @@ export async function blogIn(directory: string): Promise<Blog> {
       await writeFile(journalFile, JSON.stringify(journal));
     },
     async [Symbol.asyncDispose]() {
-      await Promise.all(started.map((node) => node.end('SIGKILL')));
+      await Promise.all(started.map((node) => node[Symbol.asyncDispose]()));
     },
   };
   await blog.kommander('freeze', 'blog.ts', '--migrations', 'drizzle');

@@ -39,7 +39,7 @@ export async function failoverProblem(project: string, flags: string): Promise<s
   } catch (error) {
     return [messageOf(error), ...runs.map(({ stdout, stderr }) => stdout + stderr)].join('\n');
   } finally {
-    await Promise.all(runs.map((run) => run.end('SIGKILL')));
+    await Promise.all(runs.map((run) => run[Symbol.asyncDispose]()));
     rmSync(path.join(project, '.kommander'), { recursive: true, force: true });
   }
 }

@@ -39,7 +39,7 @@ export function startNameServer(t: TestContext, machines: readonly Namespace[]):
   let server: NodeProcess | undefined;
   return {
     async setAddresses(host, addresses) {
-      await server?.end('SIGKILL');
+      await server?.[Symbol.asyncDispose]();
       const records = addresses.map((each) => `--host-record=${host},${each}`);
       const env = { PATH: `${process.env.PATH ?? ''}:/usr/sbin` };
       server = new NodeProcess(['dnsmasq', ...flags, ...records], { t, command, env });

@@ -54,7 +54,7 @@ export class NodeProcess implements AsyncDisposable {
     this.flags = flags;
     this.#start(setting);
     t?.after(async () => {
-      await this.end('SIGKILL');
+      await this[Symbol.asyncDispose]();
       if (Reflect.get(t, 'error')) t.diagnostic(this.#transcript());
     });
   }
@@ -95,9 +95,10 @@ export class NodeProcess implements AsyncDisposable {
     return (await this.until('it sends a message', () => sent, 2))[0];
   }
 
-  /** Signals it, unless it has ended. @returns the exit code, or the signal that ended it */
+  /** Signals it; it must still run. @returns the exit code, or the signal that ended it */
   async end(signal: NodeJS.Signals): Promise<number | string | null> {
     const { child } = this;
+    assert.ok(!this.hasEnded, `it has ended by itself\n${this.#transcript()}`);
     if (child.kill(signal)) await once(child, 'exit');
     return child.signalCode ?? child.exitCode;
   }
@@ -122,7 +123,7 @@ export class NodeProcess implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    await this.end('SIGKILL');
+    if (!this.hasEnded) await this.end('SIGKILL');
   }
 
   #start({ command = [process.execPath, quickStart], cwd, env, gid, ipc }: Setting): void {

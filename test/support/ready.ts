@@ -11,7 +11,7 @@ export interface ServerPlace {
   readonly url: string;
 }
 
-/** A node in this process, or the port of another one, whose end ends the wait. */
+/** A node in this process, a port, or both. The end of the port's process ends the wait. */
 type Starting =
   | { readonly node: KommanderNode }
   | { readonly url: string; until?(what: string, isSo: Condition<boolean>): Promise<void> };
@@ -22,7 +22,8 @@ export async function allReady(nodes: readonly Starting[]): Promise<void> {
       const [{ node }, wait] = [each, { timeoutMs: waitMsMax }];
       await node.waitForReady(wait);
       await Promise.all(node.partitionIds().map((id) => node.read(id, wait)));
-    } else {
+    }
+    if ('url' in each) {
       const wait = [`${each.url} is ready`, () => isReady(each.url)] as const;
       await (each.until?.(...wait) ?? until(...wait));
     }

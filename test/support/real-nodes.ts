@@ -83,7 +83,7 @@ export class RealNodes implements AsyncDisposable {
     const opening = Object.keys(this.members).map((nodeId) => open(nodeId));
     try {
       const members = await Promise.all(opening);
-      await allReady([...this.#opened]);
+      await allReady([...this.#opened].map(({ node }) => ({ node })));
       return members;
     } catch (error) {
       await Promise.allSettled(opening);

@@ -15,6 +15,7 @@ import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
 import { gzipSync } from 'node:zlib';
 import { create, toBinary } from '@bufbuild/protobuf';
+import { until } from '../../../test/support/until.ts';
 import { KommanderError } from '../../base/errors.ts';
 import type { NodeCalls, ProposeAnswer, ProposeCall } from '../../ports/calls.ts';
 import type { ObservedEvent } from '../../ports/observer.ts';
@@ -239,7 +240,7 @@ test('a call counts as long as the node works for it, though its client is gone'
   assert.equal((await call(bench, status)).trailers['kommander-code'], 'QUEUE_FULL');
   held.finish();
   // The refused one above may be the one that still counts.
-  while ((await call(bench, status)).trailers['grpc-status'] !== '0');
+  await until(async () => (await call(bench, status)).trailers['grpc-status'] === '0');
 });
 
 test('the requests of all calls together are bounded', async () => {

@@ -17,19 +17,18 @@ import { connect as connectTcp, type Socket } from 'node:net';
 import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { connect as connectTls } from 'node:tls';
+import { shortTimers } from '../../../test/support/short-timers.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { until } from '../../../test/support/until.ts';
 import { writeCertificates } from '../../cli/certificates/certificates.ts';
 import type { NodeCalls } from '../../ports/calls.ts';
 import { Lane } from '../../ports/transport.ts';
 import { type BenchNode, transportBench } from '../../testing/contracts/transport/bench.ts';
-import { systemClock } from '../../time/system-clock.ts';
 import { grpcTransport, type NetworkTransport } from '../grpc.ts';
 import { handshakeWith } from '../protocol/handshake.ts';
 import { encodeHandshake } from '../rest/handshake-json.ts';
 import type { NetworkTransportOptions } from '../shared/transport-options.ts';
 
-const timeout = 20_000;
 const secret = { mode: 'shared-secret', secrets: ['the secret of this cluster, long'] } as const;
 
 interface Target {
@@ -49,7 +48,7 @@ async function openTarget(
   const bench = transportBench({
     make: () => transport,
     listen: '127.0.0.1:0',
-    clock: systemClock,
+    clock: shortTimers,
     outboxBytesMax: 0,
   });
   const node = await bench.node({ nodeId: 'a', answers });
@@ -107,9 +106,7 @@ function openSocket(t: TestContext, { host, port }: Target): Socket {
   return socket;
 }
 
-test('a caller that never answers a challenge is disconnected and counted', {
-  timeout,
-}, async (t) => {
+test('a caller that never answers a challenge is disconnected and counted', async (t) => {
   const target = await openTarget(t, { security: secret });
   const session = openSession(t, target);
   const closed = closeOf(session);
@@ -118,9 +115,7 @@ test('a caller that never answers a challenge is disconnected and counted', {
   assert.equal(target.transport.stats().connectionsDropped, 1);
 });
 
-test('a handshake over REST that never ends is disconnected and counted', {
-  timeout,
-}, async (t) => {
+test('a handshake over REST that never ends is disconnected and counted', async (t) => {
   const target = await openTarget(t);
   const session = openSession(t, target);
   const closed = closeOf(session);
@@ -129,7 +124,7 @@ test('a handshake over REST that never ends is disconnected and counted', {
   assert.equal(target.transport.stats().connectionsDropped, 1);
 });
 
-test('a handshake over REST that is too long is refused and counted', { timeout }, async (t) => {
+test('a handshake over REST that is too long is refused and counted', async (t) => {
   const target = await openTarget(t);
   const session = openSession(t, target);
   const closed = closeOf(session);
@@ -139,9 +134,7 @@ test('a handshake over REST that is too long is refused and counted', { timeout 
 });
 
 for (const to of [framesPath, handshakePath]) {
-  test(`a caller that is refused at ${to} and does not read the answer is disconnected`, {
-    timeout,
-  }, async (t) => {
+  test(`a caller that is refused at ${to} and does not read the answer is disconnected`, async (t) => {
     const target = await openTarget(t);
     const session = openSession(t, target, { settings: { initialWindowSize: 0 } });
     const closed = closeOf(session);
@@ -151,9 +144,7 @@ for (const to of [framesPath, handshakePath]) {
   });
 }
 
-test('a refused caller is disconnected even if it keeps another stream open', {
-  timeout,
-}, async (t) => {
+test('a refused caller is disconnected even if it keeps another stream open', async (t) => {
   const target = await openTarget(t);
   const session = openSession(t, target);
   const closed = closeOf(session);
@@ -162,7 +153,7 @@ test('a refused caller is disconnected even if it keeps another stream open', {
   await closed;
 });
 
-test('a connection has at most four streams of frames', { timeout }, async (t) => {
+test('a connection has at most four streams of frames', async (t) => {
   const target = await openTarget(t);
   const session = openSession(t, target);
   const closed = closeOf(session);
@@ -182,9 +173,7 @@ const slowRequests = {
   'a body': 'POST /v1/raft/join HTTP/1.1\r\nhost: a\r\ncontent-length: 9\r\n\r\n{',
 };
 for (const [what, beginning] of Object.entries(slowRequests)) {
-  test(`HTTP/1.1: a caller that never ends ${what} is disconnected and counted`, {
-    timeout,
-  }, async (t) => {
+  test(`HTTP/1.1: a caller that never ends ${what} is disconnected and counted`, async (t) => {
     const target = await openTarget(t);
     const socket = openSocket(t, target);
     const closed = closeOf(socket);
@@ -194,9 +183,7 @@ for (const [what, beginning] of Object.entries(slowRequests)) {
   });
 }
 
-test('TLS: a caller that sends nothing, or too slowly, is disconnected', {
-  timeout,
-}, async (t) => {
+test('TLS: a caller that sends nothing, or too slowly, is disconnected', async (t) => {
   const directory = temporaryDirectory(t);
   await writeCertificates({ directory, nodes: ['a', 'b'], hosts: [] });
   const file = (name: string): string => path.join(directory, name);
@@ -256,9 +243,7 @@ const floods: Readonly<Record<string, (round: number) => Buffer>> = {
   'streams beyond their number': (round) => http2Frame(1, 4, 2 * round + 1, leastHeaders),
 };
 for (const [what, frame] of Object.entries(floods)) {
-  test(`a caller that sends a flood of ${what} and reads nothing is disconnected and counted (slow)`, {
-    timeout,
-  }, async (t) => {
+  test(`a caller that sends a flood of ${what} and reads nothing is disconnected and counted (slow)`, async (t) => {
     const target = await openTarget(t);
     const socket = connectTcp({ host: target.host, port: target.port });
     socket.on('error', () => {});
@@ -276,9 +261,7 @@ for (const [what, frame] of Object.entries(floods)) {
   });
 }
 
-test('a caller that violates HTTP/2 is disconnected and counted', {
-  timeout,
-}, async (t) => {
+test('a caller that violates HTTP/2 is disconnected and counted', async (t) => {
   const target = await openTarget(t);
   const socket = openSocket(t, target);
   const closed = closeOf(socket);
@@ -294,9 +277,7 @@ test('a caller that violates HTTP/2 is disconnected and counted', {
   assert.equal(counted(), 1);
 });
 
-test('the requests that wait for a missing one are bounded in bytes', {
-  timeout,
-}, async (t) => {
+test('the requests that wait for a missing one are bounded in bytes', async (t) => {
   const target = await openTarget(t, { frameBytesMax: 65_536, keepAliveMs: 1_000 });
   const session = openSession(t, target);
   const closed = closeOf(session);
@@ -313,7 +294,7 @@ test('the requests that wait for a missing one are bounded in bytes', {
   assert.equal(target.transport.stats().peersMalformed, 1);
 });
 
-test('unanswered requests beyond the limit are refused', { timeout }, async (t) => {
+test('unanswered requests beyond the limit are refused', async (t) => {
   const under = Promise.withResolvers<void>();
   let count = 0;
   const target = await openTarget(
@@ -340,9 +321,7 @@ test('unanswered requests beyond the limit are refused', { timeout }, async (t) 
   assert.equal(headers[':status'], 429);
 });
 
-test('large unread answers do not block other calls on the same connection', {
-  timeout,
-}, async (t) => {
+test('large unread answers do not block other calls on the same connection', async (t) => {
   const entryBytesMax = 1_048_576;
   const read = { index: 1, term: 1, answer: new Uint8Array(entryBytesMax) };
   const options = { connectTimeoutMs: 2_000, keepAliveMs: 1_000 };
@@ -368,7 +347,7 @@ test('large unread answers do not block other calls on the same connection', {
   assert.equal(status, 200);
 });
 
-test('an idle connection may stay for a minute, over HTTP/1.1 too', { timeout }, async (t) => {
+test('an idle connection may stay for a minute, over HTTP/1.1 too', async (t) => {
   const { node } = await openTarget(t, { keepAliveMs: 1_000 });
   const { headers } = await fetch(`http://${node.endpoint}/v1/raft/status`);
   assert.equal(headers.get('keep-alive'), 'timeout=60');

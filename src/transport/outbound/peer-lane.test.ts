@@ -11,6 +11,7 @@ import {
 } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { type TestContext, test } from 'node:test';
+import { shortTimers } from '../../../test/support/short-timers.ts';
 import { must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
@@ -19,7 +20,6 @@ import { Lane, type TransportContext } from '../../ports/transport.ts';
 import { fakeCalls } from '../../testing/contracts/transport/fake-calls.ts';
 import { appendFrame, numberedFrame } from '../../testing/contracts/transport/sample-frames.ts';
 import { virtualClock } from '../../testing/virtual-clock.ts';
-import { systemClock } from '../../time/system-clock.ts';
 import { FrameEncoder } from '../frames/frame-encoder.ts';
 import { connectGrpc } from '../grpc/grpc-connection.ts';
 import type { AcceptedHandshake } from '../protocol/handshake.ts';
@@ -235,7 +235,7 @@ async function connectTo(
   });
   server.listen(0, '127.0.0.1');
   await once(server, 'listening');
-  const node = nodeWith(systemClock);
+  const node = nodeWith(shortTimers);
   t.after(() => {
     node.sessions.close();
     server.close();
@@ -258,11 +258,7 @@ async function connectTo(
   };
 }
 
-const timeout = 10_000;
-
-test('a gRPC connection that finishes closes its session even if the peer does not read everything', {
-  timeout,
-}, async (t) => {
+test('a gRPC connection that finishes closes its session even if the peer does not read everything', async (t) => {
   const streams: ServerHttp2Stream[] = [];
   const { node, connection, sender, ended } = await connectTo(t, connectGrpc, (stream) => {
     streams.push(stream);
@@ -279,9 +275,7 @@ test('a gRPC connection that finishes closes its session even if the peer does n
   assert.equal(node.counters.framesDropped, waitingCount);
 });
 
-test('a REST connection that finishes closes its session even if the peer does not answer a request', {
-  timeout,
-}, async (t) => {
+test('a REST connection that finishes closes its session even if the peer does not answer a request', async (t) => {
   const { connection, sender, ended } = await connectTo(t, connectRest, (stream, headers) => {
     const isGreeting = headers[':path'] === handshakeRoute;
     const accepted = { clusterId: 'cluster', nodeId: 'b', incarnation: 1, protocolVersion: 2 };
@@ -293,7 +287,7 @@ test('a REST connection that finishes closes its session even if the peer does n
   await ended;
 });
 
-test('a gRPC connection keeps sending while its session is going away', { timeout }, async (t) => {
+test('a gRPC connection keeps sending while its session is going away', async (t) => {
   const arrived = Promise.withResolvers<void>();
   const { connection, sender, retiring, ended } = await connectTo(t, connectGrpc, (stream) => {
     stream.respond({ ':status': 200, 'content-type': 'application/grpc' });

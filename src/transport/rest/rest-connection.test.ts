@@ -11,24 +11,22 @@ import {
 } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { type TestContext, test } from 'node:test';
+import { shortTimers } from '../../../test/support/short-timers.ts';
 import { must } from '../../base/assert.ts';
 import { Lane } from '../../ports/transport.ts';
 import { type TransportBench, transportBench } from '../../testing/contracts/transport/bench.ts';
 import { appendFrame, numberedFrame } from '../../testing/contracts/transport/sample-frames.ts';
-import { systemClock } from '../../time/system-clock.ts';
 import type { NetworkTransport, NetworkTransportOptions } from '../grpc.ts';
 import { restTransport } from '../rest.ts';
 import { encodeAnswer, handshakeRoute } from './handshake-json.ts';
 import { requestsUnderWayMax } from './requests.ts';
 import { answerJson, readWholeBody } from './streams.ts';
 
-const timeout = 20_000;
-
 function openBench(t: TestContext, options: NetworkTransportOptions = {}): TransportBench {
   const bench = transportBench({
     make: () => restTransport({ backoffMsMin: 5, backoffMsMax: 20, seed: 1, ...options }),
     listen: '127.0.0.1:0',
-    clock: systemClock,
+    clock: shortTimers,
     outboxBytesMax: 0,
   });
   t.after(() => bench.close());
@@ -72,9 +70,7 @@ async function openServer(t: TestContext, settings: Settings, take: (posted: Pos
   return { server, sessions, endpoint: `127.0.0.1:${(server.address() as AddressInfo).port}` };
 }
 
-test('a frame with many items arrives, however small the limit of a frame is', {
-  timeout,
-}, async (t) => {
+test('a frame with many items arrives, however small the limit of a frame is', async (t) => {
   const bench = openBench(t, { frameBytesMax: 65_536 });
   const [a, b] = await bench.connectedPair('a', 'b');
   const items = Array.from({ length: 20 }, (_, i) => appendFrame(i + 1, 60_000).items).flat();
@@ -86,9 +82,7 @@ test('a frame with many items arrives, however small the limit of a frame is', {
   assert.equal(b.items().length, items.length);
 });
 
-test('a server that accepts one request at a time gets all of them in order (slow)', {
-  timeout,
-}, async (t) => {
+test('a server that accepts one request at a time gets all of them in order (slow)', async (t) => {
   const bench = openBench(t);
   const numbers: number[] = [];
   const { endpoint } = await openServer(t, { maxConcurrentStreams: 1 }, ({ stream, sequence }) => {
@@ -112,7 +106,7 @@ test('a server that accepts one request at a time gets all of them in order (slo
   );
 });
 
-test('the queue is bounded within a frame, too', { timeout }, async (t) => {
+test('the queue is bounded within a frame, too', async (t) => {
   const bench = openBench(t, { outboxFramesMax: 4 });
   let postedCount = 0;
   const { endpoint } = await openServer(t, {}, () => {
@@ -130,9 +124,7 @@ test('the queue is bounded within a frame, too', { timeout }, async (t) => {
   assert.equal(framesDropped, items.length - requestsUnderWayMax - 4);
 });
 
-test('requests may be answered in any order, and GOAWAY ends the connection', {
-  timeout,
-}, async (t) => {
+test('requests may be answered in any order, and GOAWAY ends the connection', async (t) => {
   const bench = openBench(t);
   let waiting: Posted[] = [];
   let answeredCount = 0;
@@ -155,9 +147,7 @@ test('requests may be answered in any order, and GOAWAY ends the connection', {
   await a.until(() => a.reachability.at(-1)?.isReachable === true);
 });
 
-test('an answer to a large request is read before the whole request is sent', {
-  timeout,
-}, async (t) => {
+test('an answer to a large request is read before the whole request is sent', async (t) => {
   const bench = openBench(t, { frameBytesMax: 16_777_216 });
   const { endpoint, server } = await openServer(t, {}, () => {});
   server.prependListener('stream', (stream, headers) => {

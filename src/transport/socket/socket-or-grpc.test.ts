@@ -6,15 +6,14 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
+import { shortTimers } from '../../../test/support/short-timers.ts';
 import { Lane } from '../../ports/transport.ts';
 import { type BenchNode, transportBench } from '../../testing/contracts/transport/bench.ts';
 import { numberedFrame } from '../../testing/contracts/transport/sample-frames.ts';
-import { systemClock } from '../../time/system-clock.ts';
 import { grpcTransport } from '../grpc.ts';
 import { restTransport } from '../rest.ts';
 import { type NetworkTransportOptions, socketTransport } from '../socket.ts';
 
-const timeout = 20_000;
 const security = { mode: 'shared-secret', secrets: ['the secret of this cluster, long'] } as const;
 
 /** Opens nodes that are patient enough for a busy machine, and are closed with the test. */
@@ -22,7 +21,7 @@ function nodesOf(t: TestContext) {
   const patient = { backoffMsMin: 5, backoffMsMax: 20, connectTimeoutMs: 60_000, seed: 1 };
   const bench = transportBench({
     ...{ make: socketTransport, listen: '127.0.0.1:0' },
-    ...{ clock: systemClock, outboxBytesMax: 0 },
+    ...{ clock: shortTimers, outboxBytesMax: 0 },
   });
   return async (nodeId: string, make = socketTransport, options: NetworkTransportOptions = {}) => {
     const transport = make({ ...patient, security, ...options });
@@ -89,7 +88,7 @@ async function reconnect(
   while (caller.transport.stats().connectsSucceeded < count + 2) await new Promise(setImmediate);
 }
 
-test('two nodes with the default transport use plain sockets only', { timeout }, async (t) => {
+test('two nodes with the default transport use plain sockets only', async (t) => {
   const open = nodesOf(t);
   const [a, b] = [await open('a'), await open('b')];
   const proxy = await openProxy(t, b.endpoint);
@@ -100,9 +99,7 @@ test('two nodes with the default transport use plain sockets only', { timeout },
 });
 
 for (const [kind, make] of Object.entries({ gRPC: grpcTransport, REST: restTransport })) {
-  test(`a node that keeps to ${kind} is asked for a socket once, and takes no offence`, {
-    timeout,
-  }, async (t) => {
+  test(`a node that keeps to ${kind} is asked for a socket once, and takes no offence`, async (t) => {
     const open = nodesOf(t);
     const authenticate = t.mock.fn(() => undefined as never);
     const [a, b] = [await open('a'), await open('b', make, { authenticate })];
@@ -122,7 +119,7 @@ for (const [kind, make] of Object.entries({ gRPC: grpcTransport, REST: restTrans
     assert.deepEqual(changesOf(a), [{ peer: 'b', endpoint, transport: 'grpc', reason }]);
   });
 
-  test(`a node that keeps to ${kind} ignores the offer of a socket`, { timeout }, async (t) => {
+  test(`a node that keeps to ${kind} ignores the offer of a socket`, async (t) => {
     const open = nodesOf(t);
     const [a, b] = [await open('a', make), await open('b')];
     const proxy = await openProxy(t, b.endpoint);
@@ -132,9 +129,7 @@ for (const [kind, make] of Object.entries({ gRPC: grpcTransport, REST: restTrans
   });
 }
 
-test('a peer is followed through downgrades and upgrades at one address (slow)', {
-  timeout,
-}, async (t) => {
+test('a peer is followed through downgrades and upgrades at one address (slow)', async (t) => {
   const open = nodesOf(t);
   const a = await open('a');
   const proxy = await openProxy(t, '');
@@ -160,9 +155,7 @@ const refusals: Readonly<Record<string, (socket: Socket) => void>> = {
 };
 
 for (const [how, decline] of Object.entries(refusals)) {
-  test(`a proxy that ${how} gets gRPC, and is asked again when the peer restarts (slow)`, {
-    timeout,
-  }, async (t) => {
+  test(`a proxy that ${how} gets gRPC, and is asked again when the peer restarts (slow)`, async (t) => {
     const open = nodesOf(t);
     const [a, b] = [await open('a'), await open('b')];
     const proxy = await openProxy(t, b.endpoint);
@@ -182,7 +175,7 @@ for (const [how, decline] of Object.entries(refusals)) {
   });
 }
 
-test('a proxy that keeps silent about a plain socket gets gRPC (slow)', { timeout }, async (t) => {
+test('a proxy that keeps silent about a plain socket gets gRPC (slow)', async (t) => {
   const open = nodesOf(t);
   const [a, b] = [await open('a', socketTransport, { connectTimeoutMs: 800 }), await open('b')];
   const proxy = await openProxy(t, b.endpoint);
@@ -192,7 +185,7 @@ test('a proxy that keeps silent about a plain socket gets gRPC (slow)', { timeou
   assert.match(String(changesOf(a)[0]?.reason), /no answer within 200 ms/);
 });
 
-test('a socket that fails by accident does not leave a lane on gRPC', { timeout }, async (t) => {
+test('a socket that fails by accident does not leave a lane on gRPC', async (t) => {
   const open = nodesOf(t);
   const [a, b] = [await open('a'), await open('b')];
   const proxy = await openProxy(t, b.endpoint);

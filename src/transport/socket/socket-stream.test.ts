@@ -15,7 +15,6 @@ import { SessionMonitor } from '../shared/session-monitor.ts';
 import { type NetworkTransportOptions, socketTransport } from '../socket.ts';
 import { SocketLink, unsentSignalsMax } from './socket-link.ts';
 
-const timeout = 20_000;
 const security = { mode: 'shared-secret', secrets: ['the secret of this cluster, long'] } as const;
 
 const fences = fencesOf(read('docs/internals/wire-format.md')).map(({ text }) => text.trim());
@@ -67,9 +66,7 @@ async function openNode(t: TestContext, options: NetworkTransportOptions = {}) {
   return { clock, node, transport, call };
 }
 
-test('the published example of a plain socket is what a node says and takes', {
-  timeout,
-}, async (t) => {
+test('the published example of a plain socket is what a node says and takes', async (t) => {
   const { node, call } = await openNode(t);
   const caller = call(request);
   await caller.hear(accepted);
@@ -80,7 +77,7 @@ test('the published example of a plain socket is what a node says and takes', {
   assert.deepEqual(node.items(), [{ kind: 'raft', partitionId: 1, message }]);
 });
 
-test('frames that come with the request are not overtaken or lost', { timeout }, async (t) => {
+test('frames that come with the request are not overtaken or lost', async (t) => {
   const { node, call } = await openNode(t);
   const caller = call(Buffer.concat([Buffer.from(request), frame, frame.subarray(0, 7)]));
   await node.until(() => node.received.length === 1);
@@ -91,7 +88,7 @@ test('frames that come with the request are not overtaken or lost', { timeout },
   assert.equal(node.received.length, 3);
 });
 
-test('a CONNECT that is not for a node is closed without an answer', { timeout }, async (t) => {
+test('a CONNECT that is not for a node is closed without an answer', async (t) => {
   const { node, call } = await openNode(t);
   for (const other of ['kommander-socket: 2', 'user-agent: a browser']) {
     const caller = call(request.replace('kommander-socket: 1', other));
@@ -111,7 +108,7 @@ const wrongs: Readonly<Record<string, readonly [hex: string, reason: string]>> =
 };
 
 for (const [what, [hex, reason]] of Object.entries(wrongs)) {
-  test(`a peer that sends ${what} is told why, and not heard any more`, { timeout }, async (t) => {
+  test(`a peer that sends ${what} is told why, and not heard any more`, async (t) => {
     const { node, transport, call } = await openNode(t);
     const caller = call(request);
     await caller.hear(accepted);
@@ -123,7 +120,7 @@ for (const [what, [hex, reason]] of Object.entries(wrongs)) {
   });
 }
 
-test('a refused caller that stays is disconnected after the timeout', { timeout }, async (t) => {
+test('a refused caller that stays is disconnected after the timeout', async (t) => {
   const { clock, transport, call } = await openNode(t);
   const caller = call(request.replace('demo', 'other'));
   await caller.ended;
@@ -139,9 +136,7 @@ test('a refused caller that stays is disconnected after the timeout', { timeout 
 
 const withNonce = request.replace('\r\n\r\n', `\r\nkommander-nonce: ${'a1'.repeat(16)}\r\n\r\n`);
 
-test('a caller that never answers the challenge is disconnected and counted', {
-  timeout,
-}, async (t) => {
+test('a caller that never answers the challenge is disconnected and counted', async (t) => {
   const { clock, transport, call } = await openNode(t, { security });
   const caller = call(withNonce);
   await caller.hear(answer);
@@ -150,9 +145,7 @@ test('a caller that never answers the challenge is disconnected and counted', {
   assert.equal(transport.stats().connectionsDropped, 1);
 });
 
-test('before its proof a caller can send no frame, no PING and nothing large', {
-  timeout,
-}, async (t) => {
+test('before its proof a caller can send no frame, no PING and nothing large', async (t) => {
   const { node, call } = await openNode(t, { security });
   for (const bytes of [frame, ping, Buffer.from('0000000041', 'hex')]) {
     const caller = call(Buffer.concat([Buffer.from(withNonce), bytes, frame]));
@@ -162,7 +155,7 @@ test('before its proof a caller can send no frame, no PING and nothing large', {
   assert.deepEqual(node.received, []);
 });
 
-test('callers without a proof make room for others, and peers do not', { timeout }, async (t) => {
+test('callers without a proof make room for others, and peers do not', async (t) => {
   const guarded = await openNode(t, { security, inboundSessionsMax: 1 });
   const stranger = guarded.call(withNonce);
   await stranger.hear(answer);
@@ -176,7 +169,7 @@ test('callers without a proof make room for others, and peers do not', { timeout
   await peer.hear(pong);
 });
 
-test('a silent peer is disconnected after three PINGs, and counted', { timeout }, async (t) => {
+test('a silent peer is disconnected after three PINGs, and counted', async (t) => {
   const { clock, transport, call } = await openNode(t);
   const caller = call(request);
   await caller.hear(accepted);
@@ -208,7 +201,7 @@ test('a peer whose answers wait behind a large frame is alive while its bytes ar
   assert.equal(link.destroyed, true);
 });
 
-test('the sender of a slow frame hears that its bytes arrive', { timeout }, async (t) => {
+test('the sender of a slow frame hears that its bytes arrive', async (t) => {
   const { clock, node, call } = await openNode(t);
   const caller = call(request);
   await caller.hear(accepted);

@@ -91,7 +91,7 @@ export async function makeRoundTrip(trip: Trip): Promise<string> {
     return `${load.acknowledged.length} writes acknowledged, 0 lost, ${cluster.snapshotStarts} starts needed a snapshot, longest pause ${Math.round(load.pauseMsMax)} ms`;
   } finally {
     for (const [at, node] of cluster.started.entries()) {
-      await node.end('SIGKILL');
+      await node[Symbol.asyncDispose]();
       writeFileSync(join(directory, `${at}-${node.nodeId}.log`), node.stderr);
     }
     await load?.end();
