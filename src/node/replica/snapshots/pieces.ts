@@ -12,7 +12,13 @@ import {
   type SnapshotIdentity,
 } from '../../../ports/transport.ts';
 import type { Snapshot } from '../../../raft/types.ts';
-import { descriptorOf, nowMs, pieceBytesMax, storedName } from '../../shared/index.ts';
+import {
+  descriptorOf,
+  nowMs,
+  originalIndex,
+  pieceBytesMax,
+  storedName,
+} from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { Transfer } from '../state/transfers.ts';
@@ -41,6 +47,15 @@ export function transferKeyOf(partition: Partition, peer: NodeId): string {
 /** Whether both are the same snapshot. */
 export function isSameSnapshot(a: SnapshotIdentity, b: SnapshotIdentity): boolean {
   return a.index === b.index && a.byteLength === b.byteLength && a.checksum === b.checksum;
+}
+
+/**
+ * By how many entries a snapshot's state is ahead of its index, as a machine's own store may be
+ * after a restart. Such a snapshot must not be exchanged for another one. The checksum does not
+ * prevent that, because all states that end with their own CRC-32 have the same.
+ */
+export function entriesAhead({ gaps }: Partition, { index, data }: Snapshot): number {
+  return Math.max(0, (descriptorOf(data)?.machineIndex ?? 0) - originalIndex(gaps, index));
 }
 
 /** What differs between the transfers of a leader and those on its behalf. */

@@ -47,7 +47,7 @@ import type { Partition } from '../state/partition.ts';
 import type { SnapshotReceive } from '../state/snapshots.ts';
 import { guard, markDirty, stepPartition } from '../turns.ts';
 import { peerWindowBytes } from './piece-buffers.ts';
-import { endOutgoingTransfers, isSameSnapshot, transmit } from './pieces.ts';
+import { endOutgoingTransfers, entriesAhead, isSameSnapshot, transmit } from './pieces.ts';
 import {
   askForPieces,
   beginFetching,
@@ -99,12 +99,10 @@ export function beginSnapshotReceive(
   }
   const announced = readAnnouncement(replicas, partition, message);
   if (announced === undefined || isTooEarly(replicas, partition, announced.descriptor)) return;
+  const aheadCount = entriesAhead(partition, message.snapshot);
+  const name = receivedName(partition.id, announced.identity, aheadCount);
   // The same bytes are announced again, perhaps by a new leader: continue with that sender.
-  if (
-    currentReceive !== undefined &&
-    !currentReceive.isFinished &&
-    isSameSnapshot(currentReceive.identity, announced.identity)
-  ) {
+  if (currentReceive !== undefined && !currentReceive.isFinished && currentReceive.name === name) {
     currentReceive.from = from;
     currentReceive.message = message;
     currentReceive.silentTicks = 0;
@@ -118,6 +116,8 @@ export function beginSnapshotReceive(
   if (
     currentReceive !== undefined &&
     !isRivalQuicker &&
+    // The pieces of the two senders could not be told apart.
+    !isSameSnapshot(currentReceive.identity, announced.identity) &&
     isWorthFinishing(replicas, currentReceive)
   ) {
     beginFetching(replicas, currentReceive);
@@ -133,7 +133,7 @@ export function beginSnapshotReceive(
   if (replicas.snapshots.receives.size >= receivesMax) return;
   const receive: SnapshotReceive = {
     ...announced,
-    name: receivedName(partition.id, announced.identity),
+    name,
     from,
     message,
     writer: undefined,

@@ -15,6 +15,7 @@ import { peerWindowBytes } from './piece-buffers.ts';
 import {
   beginTransfer,
   endTransfer,
+  entriesAhead,
   isSameSnapshot,
   pump,
   readPieceOf,
@@ -97,6 +98,8 @@ function serveFor(
   const stored = descriptorOf(latest?.data)?.stored;
   if (to === nodeId || latest === undefined || stored === undefined) return undefined;
   if (!isSameSnapshot(identity, { index: latest.index, ...stored })) return undefined;
+  // A receiver that asks by itself goes by this node's own announcement.
+  if (from !== to && entriesAhead(partition, latest) > 0) return undefined;
   if (currentServe !== undefined) endTransfer(replicas, replicas.snapshots.serves, currentServe);
   if (replicas.snapshots.serves.size >= snapshotSendsMax) return undefined;
   const transfer = beginTransfer(partition, to, latest);

@@ -175,12 +175,19 @@ export function isRebuiltName(name: string): boolean {
   return name.includes('-rebuilt-');
 }
 
-/** The name of a received snapshot. Equal bytes have equal names, so any sender can resume. */
+/**
+ * The name of a received snapshot. Equal bytes have equal names, so any sender can resume.
+ *
+ * @param aheadCount the entries that its state has beyond its index. They precede the checksum's
+ *   digits, so that earlier releases can parse the name
+ */
 export function receivedName(
   partitionId: PartitionId,
   { index, byteLength, checksum }: SnapshotIdentity,
+  aheadCount = 0,
 ): string {
-  return `p${partitionId}-i${index}-b${byteLength}-c${checksum.toString(16)}`;
+  const digits = ((BigInt(aheadCount) << 32n) + BigInt(checksum)).toString(16);
+  return `p${partitionId}-i${index}-b${byteLength}-c${digits}`;
 }
 
 /** Parses the name of a received snapshot; undefined for names that `localSnapshotName` made. */
