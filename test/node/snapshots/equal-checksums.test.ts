@@ -52,7 +52,7 @@ for (const [snapshotsFrom, padding] of [
       await write();
       for (const nodeId of 'abc') await cluster.crash(nodeId);
 
-      // Nothing is committed until d has a snapshot, and its end arrives only under the last leader.
+      // Nothing is committed until d has a snapshot, whose end arrives only under the last leader.
       // That of a long snapshot must also come from it, as d would fetch it from the first.
       const last = leaders.slice(-1);
       cluster.network.dropWhen(
