@@ -41,8 +41,11 @@ interface Connection {
   readonly client: RedisClient;
   /** Resolves when the connection is ready. */
   readonly ready: Promise<unknown>;
-  /** Rejects when the server is not a Redis. The client alone would wait for ever. */
-  readonly protocolFailure: Promise<never>;
+  /**
+   * Rejects each pending request, because the client waits for ever if the server is not a Redis.
+   * A race against one promise of the connection would retain every answer.
+   */
+  readonly rejecters: Set<(error: unknown) => void>;
   /** The socket is connected, but the connection is not ready yet. */
   isConnected: boolean;
   /** The connection has ended, for example because Redis closed it. */
@@ -90,8 +93,10 @@ export function redisConnection(binding: RedisBinding, servers: RedisServers): R
         const used = connection;
         const giveUp = (): void => switchServer(used);
         signal.addEventListener('abort', giveUp);
+        const { promise: failure, reject } = Promise.withResolvers<never>();
+        used.rejecters.add(reject);
         try {
-          return await Promise.race([answerOf(used, command), used.protocolFailure]);
+          return await Promise.race([answerOf(used, command), failure]);
         } catch (error) {
           // Retry after a redirect, or if another request has abandoned this shared connection.
           const wasAbandoned = used.isAbandoned && !signal.aborted;
@@ -101,6 +106,7 @@ export function redisConnection(binding: RedisBinding, servers: RedisServers): R
           if (isLastAttempt || (movedTo === undefined && !wasAbandoned))
             throw problemOf(error, used);
         } finally {
+          used.rejecters.delete(reject);
           signal.removeEventListener('abort', giveUp);
         }
       }
@@ -134,17 +140,15 @@ function connect(binding: RedisBinding, url: URL, timeoutMs: number): Connection
     // The queue holds one announcement, one list, and requests that have timed out.
     commandsQueueMaxLength: 16,
   });
-  const { promise: protocolFailure, reject } = Promise.withResolvers<never>();
-  protocolFailure.catch(() => {});
   client.on('error', (error) => {
     connection.isBroken = true;
-    reject(error);
+    for (const reject of connection.rejecters) reject(error);
   });
   const connection: Connection = {
     url,
     client,
     ready: client.connect(),
-    protocolFailure,
+    rejecters: new Set(),
     isConnected: false,
     isBroken: false,
     isAbandoned: false,
