@@ -2,20 +2,23 @@
 // backup at a light load, on data of a fixed size. Each minute has a row for each node, and the end
 // has the slopes over the second half. It needs Linux.
 //
-//   npm run bench -- long-run [--minutes 120] [--speed 1]
+//   npm run bench -- long-run [--minutes 120] [--speed 1] [--discovery members|redis]
+//     [--transport socket|grpc|rest] [--wal segment|rocksdb|sqlite] [--security none|mtls|…]
 //
 // `--speed 10` makes ten times the calls, and keeps idempotency keys and backups a tenth as long.
 // Expected: no slope but that of the disk, until the log has filled its first files.
 // benchmarks/README.md explains the columns.
 
-import { readdirSync, statSync } from 'node:fs';
+import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
-import { numberOf, reportUsage } from './support/arguments.ts';
+import { redisCommand, redisPassword, startServer } from '../test/support/registry-servers.ts';
+import { choiceOf, numberOf, reportUsage } from './support/arguments.ts';
 import { compiledEntry, freeEndpoints, NodeProcess } from './support/cluster-processes.ts';
 import type { LongRunRequests, Usage } from './support/long-run-node.ts';
 import { describeMachine } from './support/machine-load.ts';
+import { securityKinds, securityOf, transportKinds } from './support/network-choice.ts';
 import { sum } from './support/statistics.ts';
 import { withStoreRoot } from './support/store-root.ts';
 
@@ -47,10 +50,21 @@ async function run(root: string): Promise<void> {
     options: {
       minutes: { type: 'string', default: '120' },
       speed: { type: 'string', default: '1' },
+      discovery: { type: 'string', default: 'members' },
+      transport: { type: 'string', default: 'socket' },
+      wal: { type: 'string', default: 'segment' },
+      security: { type: 'string', default: 'none' },
     },
   });
   const minutes = numberOf('minutes', values.minutes, { min: 1, max: 10_080 });
   const speed = numberOf('speed', values.speed, { min: 1, max: 100 });
+  const discovery = choiceOf('discovery', values.discovery, ['members', 'redis']);
+  const transport = choiceOf('transport', values.transport, transportKinds);
+  const wal = choiceOf('wal', values.wal, ['segment', 'rocksdb', 'sqlite']);
+  const securityKind = choiceOf('security', values.security, securityKinds);
+  const security = await securityOf(securityKind, { directory: root, nodes: nodeIds });
+  await using redis = discovery === 'redis' ? await startServer(redisCommand) : undefined;
+  const redisUrl = redis && `redis://:${encodeURIComponent(redisPassword)}@127.0.0.1:${redis.port}`;
   const source = join(import.meta.dirname, 'support/long-run-node.ts');
   const entry = compiledEntry(join(root, 'program'), source);
   const backup = resolve(root, 'backup');
@@ -66,15 +80,17 @@ async function run(root: string): Promise<void> {
       nodes.map(({ nodeId, child }) => {
         const listen = members[nodeId] ?? '';
         const data = join(root, nodeId);
-        return child.ask('open', { nodeId, listen, members, data, backup, speed });
+        const adapters = { transport, security: security(nodeId), wal, redisUrl };
+        return child.ask('open', { nodeId, listen, members, data, backup, speed, adapters });
       }),
     );
     console.log(describeMachine(root));
+    console.log(`Adapters: ${[discovery, transport, wal, securityKind].join(', ')}`);
     printRow(['minute', 'node', ...Object.keys(columns)]);
     const startMs = performance.now();
-    for (let minute = 1; minute <= minutes; minute++) {
+    for (let minute = 0; minute <= minutes; minute++) {
       await sleep(Math.max(0, startMs + 60_000 * minute - performance.now()));
-      const backupBytes = bytesIn(backup);
+      const backupBytes = existsSync(backup) ? bytesIn(backup) : 0;
       for (const { nodeId, child, samples } of nodes) {
         const usage = await child.ask('usage', { collects: nodeId !== undisturbedId });
         const sample = { ...usage, diskBytes: bytesIn(join(root, nodeId)), backupBytes };
@@ -87,7 +103,7 @@ async function run(root: string): Promise<void> {
   }
   console.log('\nGrowth in an hour, over the second half:');
   for (const { nodeId, samples } of nodes) {
-    const half = samples.slice(Math.floor((minutes - 1) / 2));
+    const half = samples.slice(Math.floor(minutes / 2));
     const slopes = Object.values(columns).map((figureOf) => 60 * slopeOf(half.map(figureOf)));
     printRow(['', nodeId, ...slopes]);
   }
@@ -96,7 +112,7 @@ async function run(root: string): Promise<void> {
 }
 
 function printRow(cells: readonly (string | number)[]): void {
-  const texts = cells.map((cell) => cell.toLocaleString('en', { maximumFractionDigits: 1 }));
+  const texts = cells.map((cell) => cell.toLocaleString('en', { maximumFractionDigits: 2 }));
   console.log(texts.map((text) => text.padStart(10)).join(''));
 }
 

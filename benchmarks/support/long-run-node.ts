@@ -14,10 +14,16 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { getHeapSpaceStatistics } from 'node:v8';
 import { command, defineMachine, isKommanderError, openNode, query } from 'kommander';
 import { createClient } from 'kommander/client';
+import { redisDiscovery } from 'kommander/discovery/redis';
 import { type Database, sqlite } from 'kommander/sqlite';
+import { grpcTransport } from 'kommander/transport/grpc';
+import { restTransport } from 'kommander/transport/rest';
+import { socketTransport } from 'kommander/transport/socket';
+import { type DurableEngineName, durableEngines } from 'kommander/wal';
 import { defineWorkflow, openWorkflows, workflowMachine } from 'kommander/workflows';
 import * as v from 'valibot';
 import { answerParent } from './answering.ts';
+import type { NetworkChoice } from './network-choice.ts';
 import type { NodeSettings } from './side-process.ts';
 
 /** What a process holds at one moment. The counts of calls and the CPU time are since its start. */
@@ -41,12 +47,21 @@ export interface Usage {
 
 type Exchange<Request, Reply = void> = { readonly request: Request; readonly reply: Reply };
 
+interface Adapters extends NetworkChoice {
+  readonly wal: DurableEngineName;
+  /** Without it, the members are listed with their addresses. */
+  readonly redisUrl: string | undefined;
+}
+
 export interface LongRunRequests {
   /** `speed` multiplies the rates of all calls, and divides all times for which data is kept. */
-  readonly open: Exchange<NodeSettings & { readonly backup: string; readonly speed: number }>;
+  readonly open: Exchange<
+    NodeSettings & { readonly backup: string; readonly speed: number; readonly adapters: Adapters }
+  >;
   readonly usage: Exchange<{ readonly collects: boolean }, Usage>;
 }
 
+const transports = { socket: socketTransport, grpc: grpcTransport, rest: restTransport };
 const keyCount = 1_000;
 const token = 'a-token-that-is-good-enough-for-a-benchmark';
 const Put = v.object({ key: v.string(), value: v.string() });
@@ -91,9 +106,19 @@ new PerformanceObserver((list) => {
 }).observe({ type: 'gc' });
 
 answerParent<LongRunRequests>({
-  async open({ backup, speed, ...settings }) {
+  async open({ backup, speed, adapters, ...settings }) {
+    const { transport, security, wal, redisUrl } = adapters;
     const node = await openNode({
       ...settings,
+      ...(redisUrl !== undefined && {
+        members: Object.keys(settings.members),
+        discovery: redisDiscovery({
+          url: redisUrl,
+          pollMs: Math.max(100, Math.ceil(2_000 / speed)),
+        }),
+      }),
+      transport: transports[transport]({ ...(security && { security }) }),
+      wal: durableEngines[wal].wal(settings.data),
       machines: { inMemory, inSqlite, workflows: workflowMachine },
       http: { listen: '127.0.0.1:0', tokens: [token] },
       backup: { to: backup, keep: Math.max(10_000, 600_000 / speed) },
