@@ -26,7 +26,12 @@ import { FrameDecoder } from '../../src/transport/frames/frame-decoder.ts';
 import { FrameEncoder } from '../../src/transport/frames/frame-encoder.ts';
 import { malformed } from '../../src/transport/protocol/errors.ts';
 import { handshakeWith } from '../../src/transport/protocol/handshake.ts';
-import { decodeItems, encodeItems, routeOf } from '../../src/transport/rest/frame-json.ts';
+import {
+  decodeBatch,
+  decodeItems,
+  encodeItems,
+  routeOf,
+} from '../../src/transport/rest/frame-json.ts';
 import {
   decodeAnswer,
   decodeHandshake,
@@ -364,6 +369,19 @@ export const wireDecoders: readonly Decoder[] = [
     bytesPerByte: 400,
   }),
   ...items.map(restItems),
+  decoderOf({
+    name: 'rest-batch',
+    covers: ['transport/rest/frame-json.ts#decodeBatch'],
+    form: 'json',
+    samples: items.map((item) => {
+      const request = `{"path":"${routeOf(item)}","body":${encodeItems(7_000_000, [item])}}`;
+      return textSample(`[${request},${request}]`);
+    }),
+    decode: decodeBatch,
+    throws: ['MALFORMED_MESSAGE'],
+    bytesPerByte: 128,
+    weight: 0.25,
+  }),
   decoderOf({
     name: 'rest-handshake',
     covers: ['transport/rest/handshake-json.ts#decodeHandshake'],

@@ -61,11 +61,17 @@ test('the answer to a handshake arrives as it was sent, and an invalid one is re
   const accepted: AcceptedHandshake = {
     ...{ clusterId: 'clüster/1', nodeId: 'node-b', incarnation: 3, protocolVersion: 1 },
   };
-  const none = { challenged: undefined, accepted: undefined, refused: undefined, proof: undefined };
+  const none = {
+    challenged: undefined,
+    accepted: undefined,
+    refused: undefined,
+    proof: undefined,
+    takesBatches: undefined,
+  };
   const refused = { code: 'WRONG_NODE', message: 'nö', details: { expected: 'a' } };
   for (const answer of [
     { accepted },
-    { accepted, proof: 'c'.repeat(64) },
+    { accepted, proof: 'c'.repeat(64), takesBatches: true },
     { refused },
     { challenged: { nonce: 'd'.repeat(32) } },
   ])

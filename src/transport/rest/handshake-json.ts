@@ -10,6 +10,7 @@ import type { AcceptedHandshake, Handshake } from '../protocol/handshake.ts';
 import {
   choice,
   type FieldCodecs,
+  flag,
   type JsonCodec,
   optional,
   readBody,
@@ -57,6 +58,8 @@ export interface HandshakeAnswer {
     | undefined;
   /** Proves that the answering node has the secret. */
   readonly proof: string | undefined;
+  /** The accepting node knows `batchRoute`. */
+  readonly takesBatches: boolean | undefined;
 }
 
 /** An error as it is sent to another node. */
@@ -71,6 +74,7 @@ const answerCodec = record<HandshakeAnswer>({
   accepted: optional(record({ clusterId, nodeId, incarnation: number, protocolVersion: number })),
   refused: optional(record(refusalFields)),
   proof: optional(hash),
+  takesBatches: optional(flag),
 });
 
 const proofCodec = record({ proof: hash });
@@ -85,8 +89,8 @@ export function decodeHandshake(bytes: Uint8Array): RestHandshake {
 }
 
 export function encodeAnswer(answer: Partial<HandshakeAnswer>): string {
-  const { challenged, accepted, refused, proof } = answer;
-  return JSON.stringify(answerCodec.write({ challenged, accepted, refused, proof }));
+  const { challenged, accepted, refused, proof, takesBatches } = answer;
+  return JSON.stringify(answerCodec.write({ challenged, accepted, refused, proof, takesBatches }));
 }
 
 /** @throws MALFORMED_MESSAGE */

@@ -5,7 +5,7 @@ import { createHmac } from 'node:crypto';
 
 /** Unanswered requests of one connection. */
 export const requestsUnderWayMax = 32;
-/** Bytes of their bodies together; a larger body is sent alone. */
+/** Bytes of their bodies that a receiver holds, besides the size of the largest possible body. */
 export const bytesUnderWayMax = 4_194_304;
 
 export interface ItemRequest {

@@ -13,7 +13,7 @@ import type { AddressInfo } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { shortTimers } from '../../../test/support/short-timers.ts';
 import { must } from '../../base/assert.ts';
-import { Lane } from '../../ports/transport.ts';
+import { type Frame, Lane } from '../../ports/transport.ts';
 import { type TransportBench, transportBench } from '../../testing/contracts/transport/bench.ts';
 import { appendFrame, numberedFrame } from '../../testing/contracts/transport/sample-frames.ts';
 import type { NetworkTransport, NetworkTransportOptions } from '../grpc.ts';
@@ -31,6 +31,12 @@ function openBench(t: TestContext, options: NetworkTransportOptions = {}): Trans
   });
   t.after(() => bench.close());
   return bench;
+}
+
+/** Heartbeats and calls in turn, which take a request each if the server takes no batches. */
+function separateFrame(number: number): Frame {
+  const call = { kind: 'call', requestId: number, topic: 't', bytes: new Uint8Array() } as const;
+  return number % 2 === 0 ? numberedFrame(number) : { timestamp: number, items: [call] };
 }
 
 interface Posted {
@@ -93,7 +99,7 @@ test('a server that accepts one request at a time gets all of them in order (slo
   a.transport.setPeer('b', endpoint);
   await a.until(() => a.reachability.at(-1)?.isReachable === true);
   for (let i = 0; i < 100; i++)
-    assert.equal(a.transport.send('b', Lane.control, numberedFrame(i)), true);
+    assert.equal(a.transport.send('b', Lane.control, separateFrame(i)), true);
   assert.equal(a.transport.send('b', Lane.control, appendFrame(1, 3_000_000)), true);
   while (numbers.length < 101) await bench.nextTurn();
   assert.deepEqual(
@@ -115,9 +121,7 @@ test('the queue is bounded within a frame, too', async (t) => {
   const a = await bench.node({ nodeId: 'a' });
   a.transport.setPeer('b', endpoint);
   await a.until(() => a.reachability.at(-1)?.isReachable === true);
-  const [heartbeat, append] = [numberedFrame(1), appendFrame(1, 10)].map(({ items }) => items[0]);
-  const pair = [must(heartbeat, 'a frame has an item'), must(append, 'a frame has an item')];
-  const items = Array.from({ length: 100 }, () => pair).flat();
+  const items = Array.from({ length: 200 }, (_, i) => separateFrame(i).items).flat();
   assert.equal(a.transport.send('b', Lane.control, { timestamp: 1, items }), false);
   while (postedCount < requestsUnderWayMax) await bench.nextTurn();
   const { framesDropped } = (a.transport as NetworkTransport).stats();
@@ -140,7 +144,7 @@ test('requests may be answered in any order, and GOAWAY ends the connection', as
   a.transport.setPeer('b', endpoint);
   await a.until(() => a.reachability.at(-1)?.isReachable === true);
   for (let i = 0; i < 160; i++)
-    assert.equal(a.transport.send('b', Lane.control, numberedFrame(i)), true);
+    assert.equal(a.transport.send('b', Lane.control, separateFrame(i)), true);
   while (answeredCount < 160) await bench.nextTurn();
   must(sessions[0], 'a node opens two connections').goaway();
   await a.until(() => a.reachability.at(-1)?.isReachable === false);

@@ -1,6 +1,5 @@
 // The called side of the REST transport: after the handshake a connection carries one lane (traffic
-// class) of a peer, and every request brings items (messages) of one kind. rest-lane.ts puts the
-// requests in order.
+// class) of a peer, and every request brings items (messages). rest-lane.ts puts them in order.
 
 import type { Http2Session, IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2';
 import { must } from '../../base/assert.ts';
@@ -18,7 +17,7 @@ import {
   type ServerAnswer,
   serverProof,
 } from '../security/secret-proof.ts';
-import { itemRoutes } from './frame-json.ts';
+import { batchRoute, itemRoutes } from './frame-json.ts';
 import { decodeHandshake, decodeProof, encodeAnswer, handshakeRoute } from './handshake-json.ts';
 import { RestLane } from './rest-lane.ts';
 import { answerJson, bodySizeLimit, readWholeBody } from './streams.ts';
@@ -26,7 +25,11 @@ import { answerJson, bodySizeLimit, readWholeBody } from './streams.ts';
 /** Bytes of a handshake or a proof. */
 const handshakeBytesMax = 4_096;
 
-const peerRoutes: ReadonlySet<string> = new Set([handshakeRoute, ...Object.values(itemRoutes)]);
+const peerRoutes: ReadonlySet<string> = new Set([
+  handshakeRoute,
+  batchRoute,
+  ...Object.values(itemRoutes),
+]);
 
 /** Whether a path is for peers only. */
 export function isPeerRoute(path: string): boolean {
@@ -139,7 +142,7 @@ export class RestHandler {
     const protocolVersion = commonVersion(handshake, settings.protocolVersionMax);
     const accepted = { ...context.identity, protocolVersion };
     const proof = proofText(provenHandshake, acceptedAnswer(accepted));
-    answerJson(stream, 200, encodeAnswer({ accepted, proof }));
+    answerJson(stream, 200, encodeAnswer({ accepted, proof, takesBatches: true }));
     const lane = new RestLane(this.#gate, { handshake, session, provenHandshake });
     this.#lanes.set(session, lane);
     this.#gate.keepSession(session);

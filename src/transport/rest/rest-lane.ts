@@ -18,7 +18,7 @@ import type { ProvenHandshake } from '../security/challenge.ts';
 import { frameKey, isSameProof } from '../security/secret-proof.ts';
 import type { Secret } from '../security/secret-ring.ts';
 import { bodyBytesMax } from '../shared/network-node.ts';
-import { decodeItems } from './frame-json.ts';
+import { batchRoute, decodeBatch, decodeItems } from './frame-json.ts';
 import {
   bytesUnderWayMax,
   type ItemRequest,
@@ -115,8 +115,12 @@ export class RestLane implements InboundLane {
     const { route, body } = request;
     try {
       if (this.#key !== undefined) checkSignature(this.#key, request, signature);
-      const { timestamp, items, ...skipped } = decodeItems(route, body);
-      this.#gate.deliver(this.handshake, { frame: { timestamp, items }, ...skipped }, body.length);
+      const frames = route === batchRoute ? decodeBatch(body) : [decodeItems(route, body)];
+      for (const [at, { timestamp, items, ...skipped }] of frames.entries()) {
+        if (this.#isStopped) return;
+        const byteLength = at === 0 ? body.length : 0;
+        this.#gate.deliver(this.handshake, { frame: { timestamp, items }, ...skipped }, byteLength);
+      }
     } catch (error) {
       if (!isKommanderError(error)) throw error;
       return this.#fail(stream, error);
