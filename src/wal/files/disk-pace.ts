@@ -2,7 +2,8 @@
 // The thread pool costs 0.06 to 0.1 ms per call, half the time of a sync on a good disk, and on a
 // busy node a whole turn of the event loop. So short calls run on the calling thread. When the disk
 // becomes slow, the calls move to the pool, so that the node can report the slow disk and transfer
-// leadership.
+// leadership. A disk in between, such as a good one in a cloud, may block the thread only for a small
+// share of the time: occasional writes stay quick, and a load does not stop the application.
 //
 // A worker thread would be slower than the pool, and `O_DSYNC` is no faster than a sync. Only
 // RocksDB, whose binding cannot write in the pool, has a worker in its place.
@@ -15,6 +16,11 @@
  */
 const quickMsMax = 1;
 const averageMsMax = 4;
+/** Up to this `quickMs`, the pool would add too much to a sync, so no share of the time applies. */
+const localMsMax = 0.4;
+/** The share of the time for which a slower disk may block, and for how long it can be saved up. */
+const blockedShareMax = 0.05;
+const savedMsMax = 400;
 /** Weight of the last sync in an average. */
 const lastSyncWeight = 1 / 8;
 /** After so much time in calls, the event loop gets a turn. */
@@ -34,6 +40,9 @@ export interface DiskPace {
    */
   blockedMs: number;
   turnMs: number | undefined;
+  /** The time until which the share is used up, and whether it was when this batch began. */
+  spentUntilMs: number;
+  isSpent: boolean;
   /** The next call does not yield to the event loop before it blocks. */
   isUrgent: boolean;
 }
@@ -46,7 +55,8 @@ export interface DiskCall {
 }
 
 export function newPace(): DiskPace {
-  return { averageMs: 0, quickMs: 0, blockedMs: 0, turnMs: undefined, isUrgent: false };
+  const share = { spentUntilMs: Number.NEGATIVE_INFINITY, isSpent: false };
+  return { averageMs: 0, quickMs: 0, blockedMs: 0, turnMs: undefined, isUrgent: false, ...share };
 }
 
 /**
@@ -58,8 +68,11 @@ export function newPace(): DiskPace {
  */
 export async function shortCall(pace: DiskPace, call: DiskCall, isFirst: boolean): Promise<number> {
   const { runInline } = call;
-  const isInline =
-    runInline !== undefined && pace.quickMs <= quickMsMax && pace.averageMs <= averageMsMax;
+  const isLocal = pace.quickMs <= localMsMax;
+  // Decided once for a batch, so that some are timed without the pool, and show a quick disk again.
+  if (isFirst) pace.isSpent = !isLocal && performance.now() < pace.spentUntilMs;
+  const isQuick = pace.quickMs <= quickMsMax && pace.averageMs <= averageMsMax;
+  const isInline = runInline !== undefined && isQuick && !pace.isSpent;
   const mustYield = isInline && isFirst && !pace.isUrgent;
   pace.isUrgent = false;
   if (mustYield) await new Promise(setImmediate);
@@ -70,6 +83,11 @@ export async function shortCall(pace: DiskPace, call: DiskCall, isFirst: boolean
   // Unlike `blocking`, this does not add to `turnMs`, which limits the blocking reads in one turn
   // of the event loop: a batch of writes has had a turn of its own.
   if (isInline) pace.blockedMs += tookMs;
+  if (isInline && !isLocal) {
+    // A stall is left to the limit of the average, and must not use up the share of minutes.
+    const spentMs = Math.min(tookMs, averageMsMax) / blockedShareMax;
+    pace.spentUntilMs = Math.max(pace.spentUntilMs, startMs - savedMsMax) + spentMs;
+  }
   return tookMs;
 }
 
