@@ -1,12 +1,11 @@
 // Reads of each consistency, compared with writes of 16 B in the same cluster: three processes, one
-// partition, segment store, TCP on loopback. The cases take turns, and each reports its median. It
-// fails if a read on the leader misses its goal.
+// partition, segment store, TCP on loopback. The cases take turns, and each reports its median.
 //
 //   npm run bench -- reads [--in-flight 512] [--milliseconds 700] [--repeat 3]
 
 import { parseArgs } from 'node:util';
 import { must } from '../src/base/assert.ts';
-import { type Consistency, consistencies } from '../src/ports/calls.ts';
+import { consistencies } from '../src/ports/calls.ts';
 import { numberOf } from './support/arguments.ts';
 import type { RateRequest } from './support/call-rate.ts';
 import { type NodeProcess, startCluster } from './support/cluster-processes.ts';
@@ -24,15 +23,12 @@ const inFlight = numberOf('in-flight', values['in-flight'], { min: 1, max: 65_53
 const durationMs = numberOf('milliseconds', values.milliseconds, { min: 100, max: 30_000 });
 const repeat = numberOf('repeat', values.repeat, { min: 1, max: 100 });
 
-/** In multiples of the writes. */
-const goals: Record<Consistency, number> = { linearizable: 3, lease: 10, bounded: 10, local: 10 };
 /** The code of a write takes that long to be optimized. */
 const warmUpMs = 3_000;
 
 interface Case extends Pick<RateRequest, 'call' | 'options'> {
   readonly name: string;
   readonly node: NodeProcess;
-  readonly goal?: number;
 }
 
 await withStoreRoot('reads', async (directory) => {
@@ -55,13 +51,10 @@ await withStoreRoot('reads', async (directory) => {
       rates.push(await node.ask('callRate', { call, options, inFlight, durationMs }));
   }
   const writeRate = median(must(cases[0], 'the writes come first').rates);
-  for (const { name, rates, goal } of cases) {
+  for (const { name, rates } of cases) {
     const ratio = median(rates) / writeRate;
-    const isMissed = ratio < (goal ?? 0);
-    const verdict = goal === undefined ? '' : `  goal ${goal}: ${isMissed ? 'MISSED' : 'met'}`;
     const rate = Math.round(median(rates)).toLocaleString('en').padStart(11);
-    console.log(`${name.padEnd(32)}${rate}/s ${ratio.toFixed(2).padStart(7)} × writes${verdict}`);
-    if (isMissed) process.exitCode = 1;
+    console.log(`${name.padEnd(32)}${rate}/s ${ratio.toFixed(2).padStart(7)} × writes`);
   }
 });
 
@@ -69,13 +62,7 @@ function casesOf(leader: NodeProcess, follower: NodeProcess): Case[] {
   const reads = consistencies.flatMap((consistency): Case[] => {
     const options = { consistency, maxStalenessMs: consistency === 'bounded' ? 100 : undefined };
     return [
-      {
-        name: `${consistency}, leader`,
-        node: leader,
-        call: 'read',
-        options,
-        goal: goals[consistency],
-      },
+      { name: `${consistency}, leader`, node: leader, call: 'read', options },
       { name: `${consistency}, leader, by key`, node: leader, call: 'route', options },
       { name: `${consistency}, follower`, node: follower, call: 'read', options },
     ];

@@ -1,7 +1,7 @@
 // What does a start cost? The CPU time of a whole process: one that imports the library, opens a
 // node and calls one command; `kommander serve` until it is ready; and `kommander status`. With
 // `--compare`, a commit or a file made by `npm pack` takes turns with the present code, and `ratio`
-// is the median of the rounds' ratios.
+// is the median of the rounds' ratios. A commit is first built by its own scripts.
 //
 //   npm run bench -- start [--compare REF] [--rounds 9]
 //
@@ -9,7 +9,7 @@
 
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { existsSync, mkdtempSync } from 'node:fs';
+import { mkdtempSync } from 'node:fs';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -17,7 +17,7 @@ import { pathToFileURL } from 'node:url';
 import { parseArgs } from 'node:util';
 import { freePorts } from '../test/support/ports.ts';
 import { numberOf } from './support/arguments.ts';
-import { libraryOfRelease } from './support/other-release.ts';
+import { packageOfRelease } from './support/other-release.ts';
 import { median, rounded } from './support/statistics.ts';
 import { withStoreRoot } from './support/store-root.ts';
 
@@ -26,13 +26,6 @@ const { values } = parseArgs({
 });
 const roundCount = numberOf('rounds', values.rounds, { min: 1, max: 1_000 });
 const pollsMax = 600;
-
-if (values.compare !== undefined && !existsSync(values.compare)) {
-  console.error(
-    'A commit runs unbundled, and so starts more slowly than its package does since 0.7.0. ' +
-      'To compare with such a release, pass --compare the file that npm pack makes of it.',
-  );
-}
 
 /** Makes a process write its CPU time to descriptor 3 when it ends, or gets SIGWINCH. */
 const reporting = `data:text/javascript,
@@ -86,7 +79,7 @@ async function ready(url: string): Promise<void> {
 }
 
 await withStoreRoot('start', async (root) => {
-  const other = values.compare && libraryOfRelease(values.compare, join(root, 'other'));
+  const other = values.compare && packageOfRelease(values.compare, join(root, 'other'));
   const sides = [join(import.meta.dirname, '../dist'), ...(other ? [other] : [])].map(
     (library) => ({
       library,

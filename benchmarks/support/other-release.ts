@@ -4,6 +4,7 @@
 import { execFileSync } from 'node:child_process';
 import { existsSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { join, resolve } from 'node:path';
+import { must } from '../../src/base/assert.ts';
 import { dependenciesIn, unpackCommit } from '../../test/support/release-files.ts';
 import { compile, compiledEntry } from './cluster-processes.ts';
 
@@ -18,6 +19,24 @@ export function entryOfRelease(release: string, directory: string): string {
   rmSync(resolve(directory, 'src'), { recursive: true });
   libraryOfRelease(release, directory);
   return entry;
+}
+
+/**
+ * Like `libraryOfRelease`, but a commit installs its own packages and runs its own build, which takes
+ * minutes. That joins the modules, so they load as quickly as for users.
+ */
+export function packageOfRelease(release: string, directory: string): string {
+  if (existsSync(release)) return libraryOfRelease(release, directory);
+  const cwd = resolve(directory, 'checkout');
+  mkdirSync(cwd, { recursive: true });
+  unpackCommit(release, cwd, ['.']);
+  console.error(`building the package of ${release}`);
+  execFileSync('npm', ['pack', '--loglevel=error'], {
+    cwd,
+    stdio: ['ignore', 'ignore', 'inherit'],
+  });
+  const packed = readdirSync(cwd).find((name) => name.endsWith('.tgz'));
+  return libraryOfRelease(join(cwd, must(packed, 'npm pack makes a file')), directory);
 }
 
 /** @returns the folder with what its package has in `dist` */

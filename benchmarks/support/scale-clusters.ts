@@ -9,8 +9,8 @@ import type { Wal } from '../../src/ports/wal.ts';
 import { memoryNetwork } from '../../src/transport/memory.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { freeEndpoints, NodeProcess } from './cluster-processes.ts';
+import type { OpenRequest } from './node-requests.ts';
 import { type Counts, type Load, type Member, openMember } from './scale-member.ts';
-import type { ScaleRequests } from './scale-node.ts';
 import type { Prices } from './scale-prices.ts';
 import { type Core, VirtualCores } from './virtual-cores.ts';
 import { watchedTransport } from './watched-transport.ts';
@@ -29,6 +29,19 @@ export interface ScaleCluster {
   readonly name: string;
   /** Runs the load for a while. */
   round(load: Load): Promise<Round>;
+}
+
+type Opening = Pick<OpenRequest, 'nodeId' | 'listen' | 'members' | 'partitions' | 'path'>;
+
+/** What `scale-node.ts` answers. */
+export interface ScaleRequests {
+  open: { readonly request: Opening; readonly reply: unknown };
+  openVirtual: { readonly request: { size: Size; prices: Prices }; readonly reply: unknown };
+  round: { readonly request: Load; readonly reply: Round };
+  settle: { readonly request: undefined; readonly reply: unknown };
+  start: { readonly request: Load; readonly reply: unknown };
+  stop: { readonly request: undefined; readonly reply: unknown };
+  counts: { readonly request: undefined; readonly reply: Counts };
 }
 
 /** Virtual milliseconds of a round, and of the time before it in which the callers spread out. */
