@@ -16,7 +16,8 @@ import { markdownOf } from './support/figures.ts';
 import {
   etcdLeader,
   type HttpCluster,
-  type PeerProxy,
+  type Surroundings,
+  serverLeader,
   startEtcd,
   startServers,
 } from './support/http-clusters.ts';
@@ -26,7 +27,7 @@ import { withStoreRoot } from './support/store-root.ts';
 
 interface Side {
   readonly name: string;
-  start(directory: string, proxy: PeerProxy): Promise<HttpCluster>;
+  start(directory: string, surroundings: Surroundings): Promise<HttpCluster>;
   put(url: string, value: string, signal: AbortSignal): Promise<Response>;
   /** The URL of the server that leads the key. */
   leader(cluster: HttpCluster): Promise<string>;
@@ -112,27 +113,16 @@ function kommander(name: string, library: string): Side {
     fetch(`${url}/v1/kv/key`, { method: 'PUT', body, signal });
   return {
     name,
-    start: (directory, proxy) => startServers(directory, settings, proxy),
+    start: (directory, surroundings) => startServers(directory, settings, surroundings),
     put,
-    async leader({ urls }) {
-      const written = await put(`${urls[0]}`, '', AbortSignal.timeout(measuredMs));
-      const { partition } = (await written.json()) as { partition: number };
-      for (const url of urls) {
-        const { partitions } = (await (await fetch(`${url}/v1/status`)).json()) as {
-          partitions: { partition: number; role: string }[];
-        };
-        const own = partitions.find((each) => each.partition === partition);
-        if (own?.role === 'leader') return url;
-      }
-      throw new Error('the key has no leader');
-    },
+    leader: serverLeader,
   };
 }
 
 /** One writer calls each server, and all write the same key. */
 async function measure(side: Side, directory: string, name: keyof typeof faults): Promise<Figures> {
   using links = faultyLinks();
-  await using cluster = await side.start(directory, links.proxy);
+  await using cluster = await side.start(directory, { proxy: links.proxy });
   // Connections are made, and the stalls of the start are forgotten.
   await pause(5_000);
   const signal = AbortSignal.timeout(measuredMs);

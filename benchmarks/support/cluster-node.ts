@@ -67,12 +67,12 @@ answerParent<NodeRequests>({
   callRate: (request) => callRate(opened(), request),
   startLoad(load: LoadRequest) {
     loop = load.duePerSecond
-      ? new OpenLoop(record, load.duePerSecond, callOf(load))
+      ? new OpenLoop(record, { perSecond: load.duePerSecond }, callOf(load))
       : new ClosedLoop(record, load.inFlight, callOf(load));
   },
   startSteadyLoad({ perSecond, bytes }) {
     record = new CallRecord();
-    loop = new OpenLoop(record, perSecond, () =>
+    loop = new OpenLoop(record, { perSecond }, () =>
       opened().replicate(1, 'bench', nextTableEntry(bytes), { forward: false }),
     );
   },

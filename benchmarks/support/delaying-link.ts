@@ -5,13 +5,17 @@
 import { once } from 'node:events';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import type { Endpoint } from '../../src/index.ts';
+import { median } from './statistics.ts';
 
 export interface DelayingLink extends Disposable {
   readonly endpoint: Endpoint;
 }
 
-/** Timers fire up to a millisecond late, so bytes may leave this much early. */
-const earlyMs = 0.5;
+/** Timers count whole milliseconds, so a shorter delay than this is made of brief sleeps. */
+const timerMsMin = 2;
+const sleepMs = 0.05;
+const neverNotified = new Int32Array(new SharedArrayBuffer(4));
+const sleepers: (() => void)[] = [];
 /** A direction stops reading while it holds more. */
 const heldBytesMax = 67_108_864;
 
@@ -31,7 +35,40 @@ export async function delayingLink(target: Endpoint, roundTripMs: number): Promi
   };
 }
 
+/** The median milliseconds that an echo really takes through such a link. */
+export async function measureRoundTrip(roundTripMs: number): Promise<number> {
+  await using echo = createServer({ noDelay: true }, (socket) => socket.pipe(socket));
+  await once(echo.listen(0, '127.0.0.1'), 'listening');
+  using link = await delayingLink(`127.0.0.1:${(echo.address() as AddressInfo).port}`, roundTripMs);
+  const port = Number(link.endpoint.split(':')[1]);
+  const socket = connect({ host: '127.0.0.1', port, noDelay: true });
+  const timesMs: number[] = [];
+  for (const endMs = performance.now() + 1_000; performance.now() < endMs; ) {
+    const startMs = performance.now();
+    socket.write('.');
+    await once(socket, 'data');
+    timesMs.push(performance.now() - startMs);
+  }
+  socket.end();
+  return median(timesMs);
+}
+
+/** All links share one sleep, and the sockets are read between two. */
+function afterSleep(callback: () => void): void {
+  if (sleepers.push(callback) > 1) return;
+  setImmediate(() => {
+    Atomics.wait(neverNotified, 0, 0, sleepMs);
+    for (const sleeper of sleepers.splice(0)) sleeper();
+  });
+}
+
 function delay(from: Socket, to: Socket, delayMs: number): void {
+  // Both ways of waiting end late, so bytes may leave a little early.
+  const earlyMs = delayMs < timerMsMin ? 2 * sleepMs : 0.5;
+  const releaseIn = (ms: number): void => {
+    if (delayMs < timerMsMin) afterSleep(release);
+    else setTimeout(release, Math.max(1, ms));
+  };
   /** No chunk stands for the end. */
   const held: { readonly dueMs: number; readonly chunk: Buffer | undefined }[] = [];
   let heldBytes = 0;
@@ -43,7 +80,7 @@ function delay(from: Socket, to: Socket, delayMs: number): void {
       else to.write(chunk, () => account(-chunk.byteLength));
     }
     to.uncork();
-    if (held[0] !== undefined) setTimeout(release, Math.max(1, held[0].dueMs - performance.now()));
+    if (held[0] !== undefined) releaseIn(held[0].dueMs - performance.now());
   };
   const account = (byteLength: number): void => {
     heldBytes += byteLength;
@@ -53,7 +90,7 @@ function delay(from: Socket, to: Socket, delayMs: number): void {
   const hold = (chunk?: Buffer): void => {
     account(chunk?.byteLength ?? 0);
     if (held.push({ dueMs: performance.now() + delayMs, chunk }) === 1)
-      setTimeout(release, delayMs - earlyMs);
+      releaseIn(delayMs - earlyMs);
   };
   from.on('data', hold);
   from.on('end', hold);

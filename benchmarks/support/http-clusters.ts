@@ -31,31 +31,39 @@ interface Member {
   readonly http: string;
 }
 
-/** Starts a proxy in front of a member's port for peers, and resolves with the proxy's address. */
-export type PeerProxy = (listen: string) => Promise<string>;
+/** What makes the links and disks of a cluster slow or faulty. */
+export interface Surroundings {
+  /** Starts a proxy in front of a member's port for peers, and resolves with the proxy's address. */
+  readonly proxy?: (listen: string) => Promise<string>;
+  /** A command that runs each server. */
+  readonly wrapper?: readonly string[];
+}
 
 const startMsMax = 30_000;
 
 export async function startServers(
   directory: string,
   { library, flags, nodeFlags }: ServerSettings,
-  proxy?: PeerProxy,
+  { proxy, wrapper = [] }: Surroundings = {},
 ): Promise<HttpCluster> {
   const members = await newMembers(proxy);
   const all = members.map(({ name, peer }) => `${name}=${peer}`).join();
   const main = join(library, 'server/main.js');
   return await start(members, '/readyz', ({ name, listen, http }) => [
-    ...[process.execPath, ...nodeFlags, main, 'serve', ...flags],
+    ...[...wrapper, process.execPath, ...nodeFlags, main, 'serve', ...flags],
     ...[`--node-id=${name}`, `--members=${all}`, `--listen=${listen}`, `--http=${http}`],
     ...[`--data=${join(directory, name)}`, '--log-level=error', '--stop-with-parent'],
   ]);
 }
 
-export async function startEtcd(directory: string, proxy?: PeerProxy): Promise<HttpCluster> {
+export async function startEtcd(
+  directory: string,
+  { proxy, wrapper = [] }: Surroundings = {},
+): Promise<HttpCluster> {
   const members = await newMembers(proxy);
   const all = members.map(({ name, peer }) => `${name}=http://${peer}`).join();
   return await start(members, '/health', ({ name, peer, listen, http }) => [
-    ...['etcd', `--name=${name}`, `--initial-cluster=${all}`],
+    ...[...wrapper, 'etcd', `--name=${name}`, `--initial-cluster=${all}`],
     ...[`--listen-peer-urls=http://${listen}`, `--initial-advertise-peer-urls=http://${peer}`],
     ...[`--listen-client-urls=http://${http}`, `--advertise-client-urls=http://${http}`],
     ...[`--data-dir=${join(directory, `etcd-${name}`)}`, '--logger=zap', '--log-level=fatal'],
@@ -91,6 +99,20 @@ export async function startFloor(directory: string): Promise<HttpCluster> {
   });
 }
 
+/** The URL of the server that leads the key `key`, which this writes. */
+export async function serverLeader({ urls }: HttpCluster): Promise<string> {
+  const signal = AbortSignal.timeout(startMsMax);
+  const written = await fetch(`${urls[0]}/v1/kv/key`, { method: 'PUT', body: '', signal });
+  const { partition } = (await written.json()) as { partition: number };
+  for (const url of urls) {
+    const { partitions } = (await (await fetch(`${url}/v1/status`)).json()) as {
+      partitions: { partition: number; role: string }[];
+    };
+    if (partitions.find((each) => each.partition === partition)?.role === 'leader') return url;
+  }
+  throw new Error('the key has no leader');
+}
+
 /** A client of etcd does best when it asks only the leader. */
 export async function etcdLeader({ urls }: HttpCluster): Promise<string> {
   for (const url of urls) {
@@ -100,7 +122,7 @@ export async function etcdLeader({ urls }: HttpCluster): Promise<string> {
   throw new Error('etcd has no leader');
 }
 
-async function newMembers(proxy?: PeerProxy): Promise<readonly Member[]> {
+async function newMembers(proxy?: Surroundings['proxy']): Promise<readonly Member[]> {
   const ports = await freePorts(6);
   return await Promise.all(
     ['a', 'b', 'c'].map(async (name, at) => {

@@ -106,7 +106,7 @@ answerParent<LargeStateRequests>({
     inParallel(64, count, () => node.service(accounts).add(randomRow(), patient)),
   checkpoint: async () => void (await node.checkpoint(1, patient)),
   startLoad({ perSecond }) {
-    load = new OpenLoop(record, perSecond, () => node.service(accounts).add(randomRow()));
+    load = new OpenLoop(record, { perSecond }, () => node.service(accounts).add(randomRow()));
   },
   async stopLoad() {
     await load?.stop();

@@ -16,10 +16,17 @@ const underWayMax = 16_384;
 export class OpenLoop {
   readonly #record: CallRecord;
   readonly #driving: Promise<void>;
+  readonly #graceMs: number;
   #endedCount = 0;
   #isStopped = false;
 
-  constructor(record: CallRecord, perSecond: number, call: () => Promise<unknown>) {
+  /** @param load a call may begin `graceMs` late before that counts, as the timer makes it do */
+  constructor(
+    record: CallRecord,
+    { perSecond, graceMs = 0 }: { readonly perSecond: number; readonly graceMs?: number },
+    call: () => Promise<unknown>,
+  ) {
+    this.#graceMs = graceMs;
     this.#record = record;
     this.#driving = this.#drive(perSecond, call);
   }
@@ -45,12 +52,13 @@ export class OpenLoop {
     const startedMs = performance.now();
     let count = 0;
     while (!this.#isStopped) {
+      const nowMs = performance.now();
       const dueCount = Math.min(
-        Math.floor((performance.now() - startedMs) * perMs),
+        Math.floor((nowMs - startedMs) * perMs),
         this.#endedCount + underWayMax,
       );
       for (; count < dueCount; count++) {
-        const dueMs = startedMs + (count + 1) / perMs;
+        const dueMs = Math.min(nowMs, startedMs + (count + 1) / perMs + this.#graceMs);
         call().then(count % stride === 0 ? answered(dueMs) : untimed, failed);
       }
       await pause(1);

@@ -10,7 +10,9 @@ import { pathToFileURL } from 'node:url';
 import { must } from '../../src/base/assert.ts';
 import type { KommanderNode } from '../../src/index.ts';
 import { answerParent } from './answering.ts';
-import { noLatencies, noteLatency, quantileMs } from './latencies.ts';
+import { CallRecord } from './call-record.ts';
+import { type Latencies, noLatencies, noteLatency, quantileMs } from './latencies.ts';
+import { OpenLoop } from './open-loop.ts';
 
 export interface Measured {
   readonly count: number;
@@ -77,6 +79,8 @@ export interface SideRequests {
   readonly prepare: Exchange<undefined>;
   readonly cpuMs: Exchange<undefined, number>;
   readonly round: Exchange<RoundRequest, Measured>;
+  /** Makes calls at a fixed rate, and fails if one of them does. */
+  readonly openLoop: Exchange<{ load: string; perSecond: number; ms: number }, Latencies>;
   readonly startProfile: Exchange<undefined>;
   readonly stopProfile: Exchange<string>;
 }
@@ -109,6 +113,15 @@ export function answerAsSide(open: (opening: Opening) => Promise<Opened>): void 
       const timed = await (opened.drains?.[load]?.(inFlight) ??
         closedLoop(inFlight, length, must(opened.calls[load], 'the side has the load')));
       return { ...timed, callersCpuMs: cpuMs() - beforeMs };
+    },
+    async openLoop({ load, perSecond, ms }) {
+      const [record, call] = [new CallRecord(), must(opened.calls[load], 'the side has the load')];
+      const loop = new OpenLoop(record, { perSecond, graceMs: 1 }, () => call(0));
+      await pause(ms);
+      await loop.stop();
+      if (record.failures.size > 0)
+        throw new Error(`calls failed: ${[...record.failures.keys()].join()}`);
+      return record.takeLatencies();
     },
     async startProfile() {
       profiler.connect();

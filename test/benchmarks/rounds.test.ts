@@ -132,7 +132,7 @@ test('latencies of several processes add up, and quantiles are right to 2 %', ()
 
 test('an open loop has a bounded number of calls under way', async () => {
   const [record, answer] = [new CallRecord(), Promise.withResolvers<void>()];
-  const loop = new OpenLoop(record, 1e8, () => answer.promise);
+  const loop = new OpenLoop(record, { perSecond: 1e8 }, () => answer.promise);
   await pause(5);
   const stopped = loop.stop();
   answer.resolve();
