@@ -33,7 +33,7 @@ interface Member {
 
 /** What makes the links and disks of a cluster slow or faulty. */
 export interface Surroundings {
-  /** Starts a proxy in front of a member's port for peers, and resolves with the proxy's address. */
+  /** Starts a proxy in front of a member's port for peers, and resolves with its address. */
   readonly proxy?: (listen: string) => Promise<string>;
   /** A command that runs each server. */
   readonly wrapper?: readonly string[];

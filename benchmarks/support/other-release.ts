@@ -22,8 +22,8 @@ export function entryOfRelease(release: string, directory: string): string {
 }
 
 /**
- * Like `libraryOfRelease`, but a commit installs its own packages and runs its own build, which takes
- * minutes. That joins the modules, so they load as quickly as for users.
+ * Like `libraryOfRelease`, but a commit installs its own packages and runs its own build, which
+ * takes minutes. That joins the modules, so they load as quickly as for users.
  */
 export function packageOfRelease(release: string, directory: string): string {
   if (existsSync(release)) return libraryOfRelease(release, directory);

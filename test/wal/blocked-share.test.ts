@@ -5,7 +5,7 @@ import { type TestContext, test } from 'node:test';
 import { newPace, noteShortSync, shortCall } from '../../src/wal/files/disk-pace.ts';
 
 /** What the way through the thread pool adds to a call. */
-const poolMs = 0.3;
+const poolMs = 0.15;
 
 /** @param callCount for each batch: the segment engine writes and syncs, RocksDB makes one call */
 function diskOf(t: TestContext, callCount: number) {

@@ -2,8 +2,8 @@
 // The thread pool costs 0.06 to 0.1 ms per call, half the time of a sync on a good disk, and on a
 // busy node a whole turn of the event loop. So short calls run on the calling thread. When the disk
 // becomes slow, the calls move to the pool, so that the node can report the slow disk and transfer
-// leadership. A disk in between, such as a good one in a cloud, may block the thread only for a small
-// share of the time: occasional writes stay quick, and a load does not stop the application.
+// leadership. A disk in between, such as a good one in a cloud, may block for a small share of the
+// time: occasional writes stay quick, and a load does not stop the application.
 //
 // A worker thread would be slower than the pool, and `O_DSYNC` is no faster than a sync. Only
 // RocksDB, whose binding cannot write in the pool, has a worker in its place.
