@@ -107,6 +107,21 @@ export function isHeldBack(progress: Progress): boolean {
   return progress.state === 'snapshot' || progress.isPaused;
 }
 
+/** Up to so many unacknowledged appends, each new entry is sent at once. */
+const eagerAppendsMax = 64;
+
+/**
+ * Whether the unsent entries are too few for an append of their own. With many appends in flight,
+ * the next one must carry its share of their entries. Appends are then spread evenly over a long
+ * round trip, instead of filling the window at its beginning, and grow with the queue of a narrow
+ * link. The response to a heartbeat sends what is left.
+ */
+export function isGathering(progress: Progress, lastIndex: LogIndex): boolean {
+  const { inflights, nextIndex, matchIndex } = progress;
+  if (inflights.count < eagerAppendsMax || nextIndex > lastIndex) return false;
+  return (lastIndex - nextIndex + 1) * eagerAppendsMax < nextIndex - 1 - matchIndex;
+}
+
 /** Notes an append of `entryCount` entries with `bytes` of payload that begins at `nextIndex`. */
 export function noteAppendSent(progress: Progress, entryCount: number, bytes: number): void {
   assert(progress.state !== 'snapshot', 'no append is sent while a snapshot is being sent');

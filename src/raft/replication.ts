@@ -13,6 +13,7 @@ import {
   becomeReplicate,
   canBumpCommit,
   freeAcknowledged,
+  isGathering,
   type Progress,
   tryAdvanceMatch,
   tryRetreat,
@@ -229,16 +230,16 @@ function handleAcknowledgement(
       freeAcknowledged(progress);
       break;
   }
-  const isPeer = message.from !== state.id;
+  const maySend = message.from !== state.id && !isGathering(progress, state.log.lastIndex);
   // An acknowledgement at or below the commit index cannot commit anything new.
   if (progress.matchIndex > state.log.commitIndex && tryAdvanceCommitIndex(state)) {
     if (state.reads.postponed.length > 0) startPostponedReads(state);
     sendAppends(state);
-  } else if (isPeer && canBumpCommit(progress, state.log.commitIndex)) {
+  } else if (maySend && canBumpCommit(progress, state.log.commitIndex)) {
     trySendAppend(state, message.from, progress, true);
   }
   // The window has room again: fill it. Each append carries at least one entry, so the loop ends.
-  while (isPeer && trySendAppend(state, message.from, progress, false)) {}
+  while (maySend && trySendAppend(state, message.from, progress, false)) {}
   if (message.from === state.transferee && progress.matchIndex === state.log.lastIndex) {
     sendTimeoutNow(state, message.from);
   }

@@ -7,6 +7,7 @@ import { isFull } from './inflights.ts';
 import { entriesBetween, termAt } from './log.ts';
 import {
   becomeSnapshot,
+  isGathering,
   isHeldBack,
   noteAppendSent,
   noteCommitSent,
@@ -29,7 +30,8 @@ export function send(state: RaftState, message: PeerMessage): void {
 /** Sends every peer the entries that it lacks, and the commit index. */
 export function sendAppends(state: RaftState): void {
   for (const [id, progress] of state.progress) {
-    if (id !== state.id) trySendAppend(state, id, progress, true);
+    if (id !== state.id && !isGathering(progress, state.log.lastIndex))
+      trySendAppend(state, id, progress, true);
   }
 }
 

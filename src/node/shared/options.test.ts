@@ -77,7 +77,7 @@ const numbers: readonly {
     byDefault: mib,
     atMax: { inflightBytesMax: 16 * mib },
   },
-  { name: 'inflightMessagesMax', min: 1, max: 10_000, byDefault: 64 },
+  { name: 'inflightMessagesMax', min: 1, max: 10_000, byDefault: 256 },
   {
     name: 'inflightBytesMax',
     min: 1_024,
