@@ -153,6 +153,7 @@ export class Watch implements ChangeListener {
   readonly #keyedQueries = newSweep(new Set());
   /** The same queries, long after any other command: see `distrustMs`. */
   readonly #safetySweep = newSweep(this.#keyedQueries.interests);
+  #wokenAtMs = -Infinity;
 
   constructor(access: ServiceAccess, range: MachineRange, onEnd: () => void) {
     this.range = range;
@@ -223,6 +224,7 @@ export class Watch implements ChangeListener {
   }
 
   #wake(interests: Set<Interest>): void {
+    this.#wokenAtMs = this.#access.owner.timing.clock.monotonicMs();
     for (const { onChange } of interests) onChange();
   }
 
@@ -279,7 +281,9 @@ export class Watch implements ChangeListener {
         alarms.ringAfter(range, index);
         alarms.ringIn(range, watchTimes.idleMs);
         await alarms.next(signal);
-        this.endIfUnused();
+        // A query that was woken returns soon, and a new watch would cost it a round trip.
+        if (owner.timing.clock.monotonicMs() - this.#wokenAtMs >= watchTimes.idleMs)
+          this.endIfUnused();
         last = await ask(isLocal ? undefined : previousChanges?.count, 'local');
         const changes = last?.value;
         // A leader of an earlier release has no such query, and gives no answer. Any entry may then
