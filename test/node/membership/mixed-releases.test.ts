@@ -109,6 +109,7 @@ test('the status names the generation of each node, and who holds each feature b
       'statementLimits bcde',
       'workflows4 bcde',
       'workflows5 bcde',
+      'snapshotWindows bcde',
     ],
   );
 });

@@ -67,7 +67,7 @@ for (const [how, part] of [
   });
 }
 
-test('a member sends four pieces of what it is asked for at one time, and nothing that it does not have (slow)', async () => {
+test('a member sends 32 pieces of what it is asked for at one time, and nothing that it does not have (slow)', async () => {
   const pieces = 20;
   const { cluster, piecesFrom, sent } = watched(pieces);
   await using _ = cluster;
@@ -95,9 +95,9 @@ test('a member sends four pieces of what it is asked for at one time, and nothin
   for (let count = 0; count < 20; count++) c.say('b', request);
   await cluster.run(electionMs / 2);
   assert.equal(piecesFrom.get('b'), 1, 'a piece that is waiting already is sent once');
-  for (let count = 0; count < 20; count++) c.say('b', { ...request, offset: count });
-  await cluster.run(electionMs / 2);
-  assert.equal(piecesFrom.get('b'), 1 + 4);
+  for (let count = 0; count < 50; count++) c.say('b', { ...request, offset: count });
+  await cluster.run(3 * electionMs);
+  assert.equal(piecesFrom.get('b'), 1 + 32);
 });
 
 for (const [sender, settings] of [

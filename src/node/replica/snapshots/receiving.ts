@@ -46,7 +46,6 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { SnapshotReceive } from '../state/snapshots.ts';
 import { guard, markDirty, stepPartition } from '../turns.ts';
-import { peerWindowBytes } from './piece-buffers.ts';
 import { endOutgoingTransfers, entriesAhead, isSameSnapshot, transmit } from './pieces.ts';
 import {
   askForPieces,
@@ -59,6 +58,7 @@ import {
 import { noteRivalPiece, reviewRival, timeRival } from './rival-transfer.ts';
 import { admitsSnapshot } from './saved-index.ts';
 import { awaitRemoval, isSnapshotNeeded, isStoreFailure, sweepSnapshots } from './stored.ts';
+import { agedBytes, windowBytesMax, windowBytesMin } from './window.ts';
 
 /** Size limit of a snapshot that a node accepts. */
 const snapshotBytesMax = 1_099_511_627_776;
@@ -140,6 +140,7 @@ export function beginSnapshotReceive(
     queue: [],
     queuedBytes: 0,
     receivedBytes: 0,
+    recentBytes: 0,
     isGapReported: false,
     silentTicks: 0,
     tickCount: 0,
@@ -282,7 +283,7 @@ function fits(receive: SnapshotReceive, { bytes, offset, checksum }: SnapshotPie
   const { byteLength } = bytes;
   if (byteLength === 0 || byteLength > pieceBytesMax) return false;
   if (offset + byteLength > receive.identity.byteLength) return false;
-  if (receive.queuedBytes + byteLength > peerWindowBytes) return false;
+  if (receive.queuedBytes + byteLength > windowBytesMax) return false;
   return crc32(bytes) === checksum;
 }
 
@@ -368,7 +369,7 @@ async function openFile(
   if (writer.byteLength > 0) {
     const fields = { partitionId: partition.id, snapshot: name, bytes: writer.byteLength };
     replicas.observe({ level: 'info', name: 'snapshot-resumed', fields });
-  } else if (receive.identity.byteLength > peerWindowBytes) {
+  } else if (receive.identity.byteLength > windowBytesMin) {
     // A large transfer takes long, and the replica would seem stuck meanwhile.
     const fields = {
       partitionId: partition.id,
@@ -399,6 +400,7 @@ async function tryWrite(
     }
     await writer.append(bytes);
     receive.queuedBytes -= bytes.byteLength;
+    receive.recentBytes += bytes.byteLength;
     answer(replicas, partition, receive, false);
   }
   return false;
@@ -474,6 +476,7 @@ export function tickSnapshotReceives(replicas: Replicas): void {
     receive.silentTicks += 1;
     if (receive.writer === undefined || partition.snapshots.receive !== receive) continue;
     receive.tickCount += 1;
+    receive.recentBytes = agedBytes(replicas, receive.recentBytes);
     if (isPieceArriving(replicas)) {
       // Otherwise the sender would consider the pieces lost, and queue copies behind them.
       receive.silentTicks = 0;

@@ -11,7 +11,6 @@ import { descriptorOf, pieceBytesMax } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import { isInDoubt, type Partition } from '../state/partition.ts';
 import type { SnapshotServe } from '../state/transfers.ts';
-import { peerWindowBytes } from './piece-buffers.ts';
 import {
   beginTransfer,
   endTransfer,
@@ -25,9 +24,10 @@ import {
   trySendPiece,
 } from './pieces.ts';
 import { patienceLimits } from './resumed-transfer.ts';
+import { windowBytesMax } from './window.ts';
 
 /** Requested pieces queued for one peer; a leader never requests more at a time. */
-const waitingMax = peerWindowBytes / pieceBytesMax;
+const waitingMax = windowBytesMax / pieceBytesMax;
 
 /** For `pump`, which calls `sendNext` as long as `hasNext` and the send rate allow. */
 const rules: TransferRules<SnapshotServe> = {

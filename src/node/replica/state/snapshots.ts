@@ -89,6 +89,8 @@ export interface SnapshotReceive {
   queuedBytes: number;
   /** Contiguous bytes received so far. */
   receivedBytes: number;
+  /** What has been written lately (`snapshots/window.ts`). */
+  recentBytes: number;
   /** The sender was told about a gap and has not filled it yet. */
   isGapReported: boolean;
   silentTicks: number;

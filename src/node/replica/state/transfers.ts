@@ -37,6 +37,8 @@ export interface SnapshotSend extends Transfer {
   /** Invariant: receivedBytes <= sentBytes */
   sentBytes: number;
   receivedBytes: number;
+  /** What the receiver has stored lately (`snapshots/window.ts`). */
+  recentBytes: number;
   /** Ticks since the last announcement, or since the receiver last made progress. */
   silentTicks: number;
 }
