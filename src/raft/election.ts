@@ -263,15 +263,16 @@ export function hearsFromLeader(state: RaftState): boolean {
 /**
  * The connection to the leader was lost, most likely because its process died. A whole election
  * timeout would only prolong the outage. So this replica forgets the leader, which lets it grant
- * pre-votes, and campaigns after a short random delay. If the leader is alive, its next message
- * ends this; until then the replicas that hear from it grant no pre-vote.
+ * pre-votes, and with the highest priority campaigns after a short random delay. If the leader is
+ * alive, its next message ends this; until then the replicas that hear from it grant no pre-vote.
  */
 export function suspectLeader(state: RaftState): void {
   const { config } = state;
-  if (state.role !== Role.follower || config.priority !== priorityMax) return;
+  if (state.role !== Role.follower) return;
   // Without pre-votes a lost connection would depose a healthy leader.
   if (!config.preVote) return;
   setLeader(state, undefined);
+  if (config.priority !== priorityMax) return;
   const delayTicks = 1 + config.random.below(hurriedTicksMax(state));
   state.electionElapsed = Math.max(state.electionElapsed, campaignTicks(state) - delayTicks);
 }

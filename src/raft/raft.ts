@@ -223,11 +223,12 @@ export function forgetLeader(raft: Raft): void {
 
 /**
  * A leader whose node cannot work (its disk hangs, for example) gives up leadership, so that
- * another replica can lead.
+ * another replica can lead. Likewise, a pre-candidate ends its campaign.
  */
 export function stepDown(raft: Raft): void {
   recordInput(raft, { kind: 'stepDown' });
-  if (raft.role === Role.leader) becomeFollower(raft, raft.currentTerm, undefined);
+  if (raft.role === Role.leader || raft.role === Role.preCandidate)
+    becomeFollower(raft, raft.currentTerm, undefined);
 }
 
 /**

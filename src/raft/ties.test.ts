@@ -35,8 +35,8 @@ test('of two equal logs the lower id wins, but the higher in the odd ones of man
   assert.deepEqual(decisions({}), [undefined, 'yield']);
   assert.deepEqual(decisions({}, 2), [undefined, 'yield']);
   assert.deepEqual(decisions({}, 3), ['yield', undefined]);
-  assert.deepEqual(decisions({ preVote: true }, 2), ['insist', undefined]);
-  assert.deepEqual(decisions({ preVote: true }, 3), [undefined, 'insist']);
+  assert.deepEqual(decisions({ preVote: true }, 2), ['insist', 'withdraw']);
+  assert.deepEqual(decisions({ preVote: true }, 3), ['withdraw', 'insist']);
 });
 
 test('the longer log wins whatever the ids are', () => {
@@ -44,10 +44,8 @@ test('the longer log wins whatever the ids are', () => {
     assert.deepEqual(decisions({ isFirstLonger: true }, groupNumber), [undefined, 'yield']);
 });
 
-test('a pre-vote is answered among few groups, for another log, and after half a timeout', () => {
-  const neither = [undefined, undefined];
-  assert.deepEqual(decisions({ preVote: true }), neither);
-  assert.deepEqual(decisions({ preVote: true, isFirstLonger: true }, 2), neither);
-  assert.deepEqual(decisions({ preVote: true, ticks: 4 }, 2), ['insist', undefined]);
-  assert.deepEqual(decisions({ preVote: true, ticks: 5 }, 2), neither);
+test('a pre-vote is answered for another log, and after half a timeout', () => {
+  assert.deepEqual(decisions({ preVote: true, isFirstLonger: true }), [undefined, 'withdraw']);
+  assert.deepEqual(decisions({ preVote: true, ticks: 4 }), ['insist', 'withdraw']);
+  assert.deepEqual(decisions({ preVote: true, ticks: 5 }), [undefined, undefined]);
 });

@@ -1,8 +1,7 @@
 // Paces thousands of elections, so that they do not block the node until its peers give up on it.
-// Also avoids split votes: among so many partitions, some would have several in a row. A node is
-// "crowded" if it has more than 256 partitions.
+// Also avoids split votes. A node is "crowded" if it has more than 256 partitions.
 
-import { campaign, isCampaignDue, restartElectionTimer } from '../../../raft/raft.ts';
+import { campaign, isCampaignDue, restartElectionTimer, stepDown } from '../../../raft/raft.ts';
 import type { StorageAppend } from '../../../raft/ready.ts';
 import { breakTie } from '../../../raft/ties.ts';
 import type { Message, RequestVote, RequestVoteResponse } from '../../../raft/types.ts';
@@ -62,6 +61,8 @@ export function meetRival(replicas: Replicas, partition: Partition, request: Req
   if (decision === 'insist') {
     guard(replicas, partition, () => campaign(raft));
     markDirty(replicas, partition);
+  } else if (decision === 'withdraw') {
+    guard(replicas, partition, () => stepDown(raft));
   } else if (decision === 'yield') {
     guard(replicas, partition, () => restartElectionTimer(raft));
     delayNextCampaign(partition);

@@ -14,7 +14,12 @@ import { assert } from '../../../base/assert.ts';
 import { isRecentlyActive } from '../../../raft/election.ts';
 import { votersOf } from '../../../raft/membership.ts';
 import { isQuorum } from '../../../raft/quorum.ts';
-import { type Raft, repeatVoteRequests, scaleElectionTimeout } from '../../../raft/raft.ts';
+import {
+  campaign,
+  type Raft,
+  repeatVoteRequests,
+  scaleElectionTimeout,
+} from '../../../raft/raft.ts';
 import { type ReplicaId, Role } from '../../../raft/types.ts';
 import { isTakingPart, type Peer } from '../../peers/index.ts';
 import type { Replicas } from '../state/context.ts';
@@ -93,6 +98,7 @@ function stalledScale(replicas: Replicas, id: ReplicaId | undefined): number {
 /**
  * A candidate that waits for a quorum repeats its request twice per election timeout. That restarts
  * the timers of its voters, so one that is not in contact with a quorum must not hold them back.
+ * After a split vote, the candidate that has not lost the tie campaigns again at once.
  */
 function continueCampaign(replicas: Replicas, partition: Partition): void {
   const { raft, electionTiming: timing } = partition;
@@ -104,14 +110,20 @@ function continueCampaign(replicas: Replicas, partition: Partition): void {
   const ticks = node.tickCount - timing.campaignSinceTick;
   // As the leader, it will wait as long for the first answers to its heartbeats.
   noteDelay(replicas, timing.slowQuorum, ticks);
-  if (ticks % Math.floor(settings.electionTicks / 2) !== 0) return;
   const isInContact = (id: ReplicaId): boolean => id === raft.id || hears(replicas, id);
-  if (!isQuorum(raft.confState, isInContact)) return;
-  guard(replicas, partition, () => repeatVoteRequests(raft));
+  const isAwaited = (id: ReplicaId): boolean => !raft.votes.has(id) && isInContact(id);
+  const isSplit = isAnswered(raft) && !votersOf(raft.confState).some(isAwaited);
+  const isRepeatDue = ticks % Math.floor(settings.electionTicks / 2) === 0;
+  if (isSplit && timing.yieldingTerm !== raft.currentTerm)
+    guard(replicas, partition, () => campaign(raft));
+  else if (isRepeatDue && isQuorum(raft.confState, isInContact))
+    guard(replicas, partition, () => repeatVoteRequests(raft));
+  else return;
   markDirty(replicas, partition);
 }
 
-function hears(replicas: Replicas, id: ReplicaId): boolean {
+/** Whether this node and the replica's hear each other. */
+export function hears(replicas: Replicas, id: ReplicaId): boolean {
   const state = replicas.quiescence.pulseExchanges.get(id)?.state;
   if (state !== 'unsupported') return state === 'up';
   // A release without pulses is heard by its answers to the repeated requests.
