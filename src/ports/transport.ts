@@ -188,6 +188,8 @@ export interface GenesisItem {
   readonly hasLedger?: boolean | undefined;
   /** The sender knows that the cluster has used typed services. */
   readonly hasServices?: boolean | undefined;
+  /** The sender's option of this name. Releases before 0.9.0 do not send it. */
+  readonly electionPriority?: number | undefined;
 }
 
 /** A request that concerns the receiver as a node (node/peer-calls). */

@@ -212,6 +212,7 @@ export const items: { readonly [Kind in FrameItem['kind']]: fc.Arbitrary<FrameIt
     clusterLevel: fc.option(number, { nil: undefined }),
     holdGeneration: fc.option(number, { nil: undefined }),
     hasLedger: fc.constantFrom(true, undefined),
+    electionPriority: fc.constantFrom(0, 3, undefined),
     hasServices: fc.constantFrom(true, undefined),
     wantsAnswer: fc.constantFrom(true, undefined),
     acceptances: fc.array(fc.record({ nodeId: text, nonce: text, replicaId: replica }), {

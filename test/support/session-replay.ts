@@ -302,6 +302,7 @@ function covers(said: FrameItem, recorded: FrameItem): boolean {
           holdGeneration: undefined,
           hasLedger: undefined,
           hasServices: undefined,
+          electionPriority: undefined,
         }
       : said;
   return isDeepStrictEqual(shownItems([known]), shownItems([recorded]));

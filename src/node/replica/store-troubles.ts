@@ -5,10 +5,9 @@
 
 import { KommanderError } from '../../base/errors.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import { successors } from '../../raft/raft.ts';
 import type { StoreTrouble } from '../../services/instance.ts';
 import { stopPartition } from './failure.ts';
-import { transferTo } from './leadership/handing-over.ts';
+import { tryTransfer } from './leadership/handing-over.ts';
 import { observeMassEvent } from './mass-events.ts';
 import { isLeading } from './replicas.ts';
 import type { Replicas } from './state/context.ts';
@@ -78,6 +77,7 @@ export function noteStoreTrouble(
 export function endStoreTrouble({ stores }: Replicas, partition: Partition): void {
   partition.trouble = undefined;
   stores.troubledPartitions.delete(partition);
+  stores.transferCounts.delete(partition);
 }
 
 /**
@@ -90,11 +90,11 @@ export function attendUnusable(replicas: Replicas, partition: Partition): void {
   if (!isUnusable(partition) && !isLocked(partition)) return;
   if (isUnusable(partition) && !hasOtherVoter(partition))
     return stopPartition(replicas, partition, damageOf(partition));
-  if (!isLeading(replicas, partition) || partition.raft.transferee !== undefined) return;
-  const candidates = successors(partition.raft);
-  const successor = candidates[replicas.random.below(Math.max(1, candidates.length))];
-  if (successor === undefined) return;
-  transferTo(replicas, partition, successor);
+  const { transferCounts } = replicas.stores;
+  const attempt = transferCounts.get(partition) ?? 0;
+  if (!isLeading(replicas, partition)) transferCounts.delete(partition);
+  else if (tryTransfer(replicas, partition, { attempt }))
+    transferCounts.set(partition, attempt + 1);
 }
 
 /** The error for the calls that a damaged store cannot serve. */

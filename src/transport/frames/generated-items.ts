@@ -95,6 +95,7 @@ export function decodeItem(bytes: Uint8Array): FrameItem | undefined {
         holdGeneration: genesis.holdGeneration,
         hasLedger: genesis.hasLedger,
         hasServices: genesis.hasServices,
+        electionPriority: genesis.electionPriority,
       };
     }
     case 'call':

@@ -10,6 +10,7 @@ import { endPauses } from '../../peers/index.ts';
 import {
   addPartition,
   campaignEagerly,
+  chooseSuccessor,
   expectLeader,
   hasReplica,
   noFirstReplicas,
@@ -53,7 +54,7 @@ export function adoptMap(control: Control, map: PartitionMap): void {
     const { voters } = partition.raft.confState;
     if (
       partition.stopError === undefined &&
-      voters[partitionId % voters.length] === partition.raft.id
+      chooseSuccessor(replicas, voters, { spread: partitionId }) === partition.raft.id
     )
       campaignEagerly(replicas, partition);
   }

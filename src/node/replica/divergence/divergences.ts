@@ -17,12 +17,12 @@ import { doubled } from '../../../base/backoff.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { listed } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { successors } from '../../../raft/raft.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { hasContact, nodesOf } from '../../peers/index.ts';
 import { limitsIn, nowMs } from '../../shared/index.ts';
-import { transferTo } from '../leadership/handing-over.ts';
+import { tryTransfer } from '../leadership/handing-over.ts';
 import { callLeader } from '../leadership/leader-calls.ts';
+import { transferCandidates } from '../leadership/successors.ts';
 import { observeMassEvent } from '../mass-events.ts';
 import { settleReads } from '../reads/reads.ts';
 import { isLeading } from '../replicas.ts';
@@ -346,7 +346,9 @@ function handOver(
   const { raft, outcomes } = partition;
   if (!isLeading(replicas, partition) || raft.transferee !== undefined) return;
   const nodeOf = (id: number): NodeId => replicas.peers.nodeIds.get(id) ?? '';
-  const trusted = successors(raft).filter((id) => outcomes?.weights.has(nodeOf(id)) !== true);
-  const successor = trusted.find((id) => dissenters.has(nodeOf(id))) ?? trusted[0];
-  if (successor !== undefined) transferTo(replicas, partition, successor);
+  const trusted = transferCandidates(replicas, partition).filter(
+    (id) => outcomes?.weights.has(nodeOf(id)) !== true,
+  );
+  const dissenting = trusted.filter((id) => dissenters.has(nodeOf(id)));
+  tryTransfer(replicas, partition, { candidates: dissenting.length > 0 ? dissenting : trusted });
 }

@@ -23,7 +23,7 @@ import { callPeer, isUnknownCall } from '../../peers/index.ts';
 import { limitsIn } from '../../shared/index.ts';
 import { ownTimeoutMs, rememberedScale } from '../elections/own-stalls.ts';
 import { logGivenAway } from '../leadership/giving-up.ts';
-import { transferTo } from '../leadership/handing-over.ts';
+import { tryTransfer } from '../leadership/handing-over.ts';
 import { observeMassEvent } from '../mass-events.ts';
 import type { Replicas } from '../state/context.ts';
 import { wakeFeeds } from '../state/feed.ts';
@@ -240,13 +240,12 @@ function offerLeadership(
   if (lag.verdictCount * replicas.settings.electionMs < ownTimeoutMs(replicas)) return;
   lag.ledCount = raft.role === Role.leader ? lag.ledCount + 1 : 0;
   const offerCount = (lag.ledCount - 1) / lagLimits.offerVerdicts;
-  if (!Number.isInteger(offerCount) || raft.transferee !== undefined) return;
+  if (!Number.isInteger(offerCount)) return;
   const candidates = peers
     .filter(({ replicaId, canStore }) => canStore && raft.confState.voters.includes(replicaId))
     .filter(({ appliedIndex = 0 }) => appliedIndex > applyState.lastApplied)
-    .sort((a, b) => (b.appliedIndex ?? 0) - (a.appliedIndex ?? 0));
-  const successor = candidates[offerCount % candidates.length];
-  if (successor === undefined) return;
-  logGivenAway(replicas, partition, { isLagging: true });
-  transferTo(replicas, partition, successor.replicaId);
+    .sort((a, b) => (b.appliedIndex ?? 0) - (a.appliedIndex ?? 0))
+    .map(({ replicaId }) => replicaId);
+  if (tryTransfer(replicas, partition, { candidates, attempt: offerCount }))
+    logGivenAway(replicas, partition, { isLagging: true });
 }

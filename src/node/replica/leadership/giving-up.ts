@@ -4,13 +4,15 @@
 
 import { must } from '../../../base/assert.ts';
 import { Lane } from '../../../ports/transport.ts';
-import { handOverAtOnce, successors } from '../../../raft/raft.ts';
+import { handOverAtOnce } from '../../../raft/raft.ts';
 import { nowMs } from '../../shared/index.ts';
 import { observeMassEvent } from '../mass-events.ts';
 import { isLeading } from '../replicas.ts';
+import { endBatching } from '../sending/batching.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import { transferTo } from './handing-over.ts';
+import { tryTransfer } from './handing-over.ts';
+import { answeringVoters, chooseSuccessor, withLongestLog } from './successors.ts';
 
 /** After a disk failure, gives up every partition that this node leads. */
 export function handOverAll(replicas: Replicas): void {
@@ -29,9 +31,13 @@ export function handOverAll(replicas: Replicas): void {
 export function tryHandOverAtOnce(replicas: Replicas, partition: Partition): boolean {
   if (!isLeading(replicas, partition)) return false;
   const { raft } = partition;
-  // During a readmission, the group also has the member's former replica id, which no node answers
-  // to.
-  const successor = successors(raft).find((id) => replicas.peers.nodeIds.has(id));
+  // A voter will have all that was sent to it, unless it is being probed.
+  endBatching(replicas, partition);
+  const candidates = withLongestLog(replicas, answeringVoters(replicas, partition), (id) => {
+    const { state, nextIndex, matchIndex } = must(raft.progress.get(id), 'voters are members');
+    return state === 'replicate' ? nextIndex - 1 : matchIndex;
+  });
+  const successor = chooseSuccessor(replicas, candidates);
   if (successor === undefined) return false;
   const peer = must(replicas.peers.nodeIds.get(successor), 'the successor has a node');
   // The message follows the entries in the bulk lane: a successor without them could lose the
@@ -56,14 +62,10 @@ export function transferWhileFull(replicas: Replicas): void {
   const fullMs = nowMs(replicas) - fullSinceMs;
   if (fullMs < replicas.settings.electionMs) return;
   for (const partition of replicas.partitions.values()) {
-    if (!isLeading(replicas, partition) || partition.raft.transferee !== undefined) continue;
-    const candidates = successors(partition.raft);
-    const offerCount = transferCounts.get(partition) ?? 0;
-    const successor = candidates[offerCount % candidates.length];
-    if (successor === undefined) continue;
-    if (offerCount === 0) logGivenAway(replicas, partition, { fullMs });
-    transferCounts.set(partition, offerCount + 1);
-    transferTo(replicas, partition, successor);
+    const attempt = transferCounts.get(partition) ?? 0;
+    if (!tryTransfer(replicas, partition, { attempt })) continue;
+    if (attempt === 0) logGivenAway(replicas, partition, { fullMs });
+    transferCounts.set(partition, attempt + 1);
   }
 }
 

@@ -13,7 +13,7 @@ import type { AppendPause } from './appending.ts';
 import { type Comparisons, newComparisons } from './divergence.ts';
 import { newOwnStalls, type OwnStalls } from './elections.ts';
 import { type NodeLag, newNodeLag } from './lag.ts';
-import type { LeaderSurveys, Stall } from './leadership.ts';
+import type { LeaderSurveys, Stall, StandIn } from './leadership.ts';
 import type { VoterCheck } from './membership.ts';
 import { type MemoryWatch, newMemoryWatch } from './memory.ts';
 import { type NodeOutcomes, newNodeOutcomes } from './outcomes.ts';
@@ -91,6 +91,8 @@ interface CrashReports {
 interface Stores {
   /** The partitions that have a `trouble`. */
   readonly troubledPartitions: Set<Partition>;
+  /** How often each of them has offered its present leadership. */
+  readonly transferCounts: Map<Partition, number>;
   /** Set while the node starts. */
   failStart: ((error: Error) => void) | undefined;
 }
@@ -139,6 +141,8 @@ export interface Replicas extends Shared {
   readonly massEvents: Map<string, number>;
   /** What the node knows while a partition that it leads waits too long for a sync or a commit. */
   readonly stall: Stall<Partition>;
+  /** @owner replica/leadership */
+  readonly standIns: Map<Partition, StandIn>;
   readonly leaderSurveys: LeaderSurveys;
   /** The recent stalls of this node's disk and event loop, which lengthen its election timeouts. */
   readonly ownStalls: OwnStalls;
@@ -178,6 +182,7 @@ export function newReplicas(
     voterCheck: { dueTick: 0, hasWarned: false },
     massEvents: new Map(),
     stall: { conditions: new Map(), unreachedPeers: undefined, transferCounts: new Map() },
+    standIns: new Map(),
     leaderSurveys: { newest: undefined, pending: new Map() },
     ownStalls: newOwnStalls(),
     crashReports: { count: 0 },
@@ -190,7 +195,7 @@ export function newReplicas(
       ofPeers: new Map(),
       askTick: 0,
     },
-    stores: { troubledPartitions: new Set(), failStart: undefined },
+    stores: { troubledPartitions: new Set(), transferCounts: new Map(), failStart: undefined },
   };
 }
 

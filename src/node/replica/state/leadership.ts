@@ -5,7 +5,7 @@
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { Term } from '../../../raft/types.ts';
+import type { ReplicaId, Term } from '../../../raft/types.ts';
 import { Waits } from '../../shared/index.ts';
 
 export interface Leadership {
@@ -93,4 +93,16 @@ export interface Stall<Partition> {
   unreachedPeers: { readonly peers: readonly NodeId[]; readonly atMs: number } | undefined;
   /** How often each partition's leadership was offered since the disk became full. */
   readonly transferCounts: Map<Partition, number>;
+}
+
+/** A replica of priority 0 that has refused its vote since it last heard a leader. */
+export interface StandIn {
+  /** The candidates whose logs were shorter. */
+  readonly refused: Set<ReplicaId>;
+  /** The leader that has handed over to one of them, and so is no help. */
+  resigned: ReplicaId | undefined;
+  /** The first refusal, or else the last of the transfers that it has begun as the leader. */
+  sinceTick: number;
+  hasCampaigned: boolean;
+  transferCount: number;
 }

@@ -164,7 +164,9 @@ export interface NodeOptions {
   readonly electionTicks?: number;
   /**
    * How soon this node campaigns. With 2 it waits one `electionTicks` longer than with 3, and with
-   * 1 two longer. With 0 the node leads only after a transfer. Range: 0 to 3. Default: 3.
+   * 1 two longer. With 0 the node leads only after a transfer, or until another voter has the
+   * entries that it alone had. A leader hands over to the highest priority. Range: 0 to 3.
+   * Default: 3.
    */
   readonly electionPriority?: number;
   /**
@@ -177,7 +179,7 @@ export interface NodeOptions {
    * KiB to 16 MiB. Default: 1 MiB.
    */
   readonly appendBytesMax?: number;
-  /** Unacknowledged append messages to one follower. Range: 1 to 10,000. Default: 64. */
+  /** Unacknowledged append messages to one follower. Range: 1 to 10,000. Default: 256. */
   readonly inflightMessagesMax?: number;
   /**
    * Unacknowledged bytes of entries to one follower. Range: 1 KiB to 1 GiB, and at least

@@ -168,6 +168,7 @@ const sampleOtherItems: { readonly [Kind in Exclude<FrameItem['kind'], 'raft'>]:
     holdGeneration: 4,
     hasLedger: true,
     hasServices: true,
+    electionPriority: 0,
   },
   call: { kind: 'call', requestId: 10, topic: 'snapshot', bytes: Uint8Array.of(4) },
   callResponse: {

@@ -38,6 +38,8 @@ export interface FaultProfile {
   readonly snapshotPadding: readonly number[];
   /** Clocks are 5 % off, the most that leases allow, and each process draws its `tickMs`. */
   readonly hasUnevenClocks?: boolean;
+  /** Nodes have different election priorities, and links different delays that last. */
+  readonly hasRegions?: boolean;
   /** The keys are divided between two named machines. Needs faults that change partitions. */
   readonly hasNames?: boolean;
   /**
@@ -192,6 +194,7 @@ export type ProfileName =
   | 'degraded'
   | 'idle'
   | 'leases'
+  | 'regions'
   | 'long'
   | 'calm';
 
@@ -550,6 +553,12 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     offPercent: 10,
     gapMs: [500, 1_000],
     hasUnevenClocks: true,
+  }),
+  /** Unequal links and election priorities. The voters stay, so that some of them campaign. */
+  regions: profile({
+    weights: { ...commonWeights, membership: 0, damage: 0, wipe: 0, rot: 0, restart: 10, lull: 5 },
+    hasRegions: true,
+    promises: ['transferDone', 'truncation', 'snapshotInstalled'],
   }),
   /** All faults except older images and changes of the nodes or partitions. */
   long: profile({

@@ -90,6 +90,8 @@ export interface NetworkOptions {
   readonly time: Clock;
   readonly random: Random;
   readonly coverage: Coverage;
+  /** The delay of a link's frames that is added to that of its quality. Default: none. */
+  readonly distanceMsOf?: (link: string) => number;
   /** Called with every frame that a node sends, before anything else happens to it. */
   readonly onSend: (from: NodeId, to: NodeId, frame: Frame) => void;
   /** Called with every frame that arrives; only in recorded runs. */
@@ -106,6 +108,7 @@ interface Network extends NetworkOptions {
 interface NetworkLink {
   state: LinkState;
   quality: LinkQuality;
+  readonly distanceMs: number;
   laneFault?: LaneFault;
   /** When the last byte that was sent has left. */
   freeAtMs: number;
@@ -197,7 +200,8 @@ function linkOf(network: Network, from: NodeId, to: NodeId): NetworkLink {
   const key = `${from}>${to}`;
   let link = network.links.get(key);
   if (link === undefined) {
-    link = { state: 'up', quality: network.quality, freeAtMs: 0 };
+    const distanceMs = network.distanceMsOf?.(key) ?? 0;
+    link = { state: 'up', quality: network.quality, distanceMs, freeAtMs: 0 };
     network.links.set(key, link);
   }
   return link;
@@ -460,7 +464,7 @@ function dispatch(
     breakLater(network, connection, 0);
     return;
   }
-  let dueMs = link.freeAtMs + quality.delayMs + random.unit() * quality.jitterMs;
+  let dueMs = link.freeAtMs + link.distanceMs + quality.delayMs + random.unit() * quality.jitterMs;
   if (happens(random, quality.spikes)) dueMs += random.unit() * quality.spikeMs;
   if (happens(random, quality.overtaking)) {
     // This frame takes another route, so later frames may overtake it.

@@ -25,6 +25,7 @@ import { siteOptions } from '../checks/placement.ts';
 import { checkMaps } from '../checks/ranges.ts';
 import type { CoverageState } from '../plan/coverage.ts';
 import { oneOf, randomStreamOf } from '../plan/options.ts';
+import { drawnPriority } from '../plan/regions.ts';
 import type { CrashKind } from '../platform/disk.ts';
 import { crashMachineStore } from '../platform/machine-store.ts';
 import { processClock } from '../platform/process-clock.ts';
@@ -118,6 +119,9 @@ async function openProcess(world: World, nodeProcess: NodeProcess): Promise<void
       logger: (event) => onLogEvent(world, nodeProcess, event),
       ...siteOptions(world, nodeId),
       ...(world.settings.keepsVoters && { voters: groupVoters }),
+      ...(world.settings.profile.hasRegions && {
+        electionPriority: drawnPriority(world.settings, nodeId),
+      }),
       ...world.settings.nodeSettings,
       ...unevenClock(world, host)?.settings,
       ...modelOptions,

@@ -46,6 +46,7 @@ import {
   type SimulationSettings,
   settingsOf,
 } from '../plan/options.ts';
+import { drawnDelayMs } from '../plan/regions.ts';
 import { type PlannedFault, planFaults } from '../plan/schedule.ts';
 import { type SimulatedDisk, simulatedDisk } from '../platform/disk.ts';
 import { healthyLink, type LinkQuality, simulatedNetwork } from '../platform/network.ts';
@@ -312,6 +313,7 @@ function newWorld(
     time,
     random: randomStreamOf(seed, 'network'),
     coverage,
+    distanceMsOf: (link) => drawnDelayMs(settings, link),
     onSend: (from, _to, frame) => {
       try {
         checkMaySend(hostOf(world, from));

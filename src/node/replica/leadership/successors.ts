@@ -1,0 +1,79 @@
+// Chooses who leads next, whatever the reason for the change. The caller knows which voters are
+// fit for its reason, and `electionPriority` decides among those.
+
+import { successors } from '../../../raft/raft.ts';
+import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
+import { hasContact } from '../../peers/index.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+
+/**
+ * The first candidate with the highest priority. One whose priority is unknown ranks with the best.
+ *
+ * @param attempt counts the failed transfers: each goes on to the next candidate, so that priority
+ *   0 is the last resort
+ * @param spread different numbers choose different candidates of the highest priority
+ */
+export function chooseSuccessor(
+  replicas: Replicas,
+  candidates: readonly ReplicaId[],
+  { attempt = 0, spread = 0 }: { readonly attempt?: number; readonly spread?: number } = {},
+): ReplicaId | undefined {
+  if (candidates.length === 0) return undefined;
+  const highest = Math.max(...candidates.map((id) => priorityOf(replicas, id) ?? 1));
+  const rankOf = (id: ReplicaId): number => highest - (priorityOf(replicas, id) ?? highest);
+  const ranked = candidates.toSorted((a, b) => rankOf(a) - rankOf(b));
+  const bestCount = ranked.filter((id) => rankOf(id) === 0).length;
+  return ranked[((spread % bestCount) + attempt) % ranked.length];
+}
+
+/**
+ * The candidates for a transfer, the longest log first. There are none while the best one has yet
+ * to answer. One that needs a snapshot would not catch up in time, so it counts only if all do.
+ */
+export function transferCandidates(replicas: Replicas, partition: Partition): ReplicaId[] {
+  const { raft } = partition;
+  const active = successors(raft);
+  const best = chooseSuccessor(replicas, answeringVoters(replicas, partition));
+  if (best === undefined || !active.includes(best)) return [];
+  const prompt = active.filter((id) => raft.progress.get(id)?.state !== 'snapshot');
+  return prompt.length > 0 ? prompt : active;
+}
+
+/**
+ * The other voters that answer this leader, and then those that are likely to: every quorum check
+ * marks all as inactive, and a distant one needs longer to show that it is not.
+ */
+export function answeringVoters(
+  { peers, settings }: Replicas,
+  { raft, quiescence }: Partition,
+): ReplicaId[] {
+  // During a readmission, the group also has the member's former replica id, which has no node.
+  const active = successors(raft).filter((id) => peers.nodeIds.has(id));
+  if (quiescence.sleep !== undefined || 2 * raft.electionElapsed >= settings.electionTicks)
+    return active;
+  const isAwaited = (id: ReplicaId): boolean =>
+    !active.includes(id) && hasContact(peers, peers.nodeIds.get(id) ?? '');
+  return [...active, ...raft.confState.voters.filter(isAwaited)];
+}
+
+/**
+ * The candidates of a leader that cannot bring its successor up to date: those with the longest
+ * log. A longer one of priority 0 does not count, because that replica stands in (`stand-in.ts`).
+ */
+export function withLongestLog(
+  replicas: Replicas,
+  candidates: readonly ReplicaId[],
+  lastIndexOf: (id: ReplicaId) => LogIndex,
+): ReplicaId[] {
+  const willing = candidates.filter((id) => priorityOf(replicas, id) !== 0);
+  const lastIndex = Math.max(...(willing.length > 0 ? willing : candidates).map(lastIndexOf));
+  return candidates.filter((id) => lastIndexOf(id) >= lastIndex);
+}
+
+/** Undefined for a peer that was not heard, or whose release does not tell. */
+export function priorityOf({ peers, settings }: Replicas, id: ReplicaId): number | undefined {
+  const nodeId = peers.nodeIds.get(id);
+  if (nodeId === settings.nodeId) return settings.electionPriority;
+  return peers.table.get(nodeId ?? '')?.electionPriority;
+}
