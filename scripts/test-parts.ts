@@ -28,6 +28,9 @@ export const gatePaths: readonly string[] = [
   // Mostly in virtual time.
   'src/',
   'test/backup/cluster/',
+  'test/node/distance/costs.',
+  'test/node/distance/failover.',
+  'test/node/distance/priorities.',
   'test/node/leadership/',
   'test/node/lifecycle/',
   'test/node/membership/',

@@ -32,6 +32,14 @@ export const degradedBugs: readonly SeededBug[] = [
     places: [{ function: 'noteReceiving', beside: 'noteHeard', change: { returns: 'undefined' } }],
   },
   {
+    id: 'priority-0-never-stands-in',
+    says: 'A replica of priority 0 does not campaign although no other can win.',
+    profile: 'regions',
+    seed: 1,
+    test: 'test/node/distance/priorities.test.ts',
+    places: [{ function: 'tickStandIns', change: { returns: 'undefined' } }],
+  },
+  {
     id: 'slow-peers-look-well',
     says: 'A node keeps its stalls from the leader, which gives way to it.',
     profile: 'degraded',

@@ -80,6 +80,11 @@ export function withoutTurns(transport: Transport): Transport {
   return altered({ ...transport, send }, { level: 4, clusterLevel: 4 }, 7);
 }
 
+/** Sends what releases send that queue only 1 MiB of a snapshot, and tell no priority. */
+export function withoutWideWindows(transport: Transport): Transport {
+  return altered(transport, { level: 8, clusterLevel: 8, electionPriority: undefined }, 11);
+}
+
 function altered(
   transport: Transport,
   genesis: Partial<GenesisItem>,
