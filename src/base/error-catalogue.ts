@@ -64,7 +64,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   IDEMPOTENCY_KEY_REUSED: permanent,
   /**
    * The partition cannot remember another idempotency key. Wait until keys expire, reuse fewer keys
-   * with rising sequences, or raise `sessionsMax`.
+   * with rising sequences, or lower `sessionMs`.
    */
   TOO_MANY_SESSIONS: transient,
   /**

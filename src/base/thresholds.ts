@@ -10,6 +10,8 @@ export const thresholds = {
   clockJumpMs: 3_600_000,
   /** A certificate is reported when it expires within this time: 14 days. */
   certificateRestMs: 1_209_600_000,
+  /** The share of `sessionsMax` that is reported. The highest stated rate of keys stays below. */
+  sessionsShare: 0.9,
   /** Election timeouts for which a peer may be silent. */
   silentElections: 2,
   /** Election timeouts for which a partition may lack a leader, and its entries may wait. */

@@ -282,7 +282,7 @@ function isAllowed(
   const isVoter = partition.voters.includes(to.nodeId);
   if (kind === 'leader')
     return isVoter && leadershipPriority(to) >= Math.max(1, leadershipPriority(from));
-  if (isVoter || !mayVote(to, partition)) return false;
+  if (isVoter || to.isPassedOver || !mayVote(to, partition)) return false;
   const others = votersOf(nodes, partition).filter((node) => node !== from);
   if (!others.every(isAvailable) || !canElect([to, ...others])) return false;
   // Siblings are nodes on the same host. Spreading the voters over hosts matters more than

@@ -31,6 +31,8 @@ export interface PlacedNode extends Site {
   readonly state: (typeof nodeStates)[number];
   /** Unreachable for so long that others take its replicas. */
   readonly isLost: boolean;
+  /** It has lately failed to take a replica, and gets one only if no other node can. */
+  readonly isPassedOver?: boolean;
   readonly electionPriority: number;
 }
 
@@ -156,17 +158,20 @@ export function bestVoters(
 
 /**
  * A penalty for choosing the node as a voter. 0: it is fit. 1: it is a voter, but its role or
- * labels no longer allow that. 2: it is a lost voter that another node can replace. 3: it is no
- * voter, and cannot take a replica now.
+ * labels no longer allow that. 2: it is no voter, and is passed over. 3: it is a lost voter that
+ * another node can replace. 4: it is no voter, and cannot take a replica now.
  */
 function unfitness(
   nodes: readonly PlacedNode[],
   node: PlacedNode,
   partition: PlacedPartition,
 ): number {
-  if (!partition.voters.includes(node.nodeId)) return isAvailable(node) ? 0 : 3;
+  if (!partition.voters.includes(node.nodeId)) {
+    if (!isAvailable(node)) return 4;
+    return node.isPassedOver ? 2 : 0;
+  }
   if (node.isLost && (partition.replicationFactor > 0 || siblingsOf(node, nodes).length > 0))
-    return 2;
+    return 3;
   return mayVote(node, partition) ? 0 : 1;
 }
 

@@ -45,7 +45,7 @@ export interface SurveyedNode extends PlacedNode {
   readonly isLeaving: boolean;
   /** For how long it has been unreachable while the cluster had a quorum; 0 if it is reachable. */
   readonly absentElections: number;
-  /** For how long it has been one of `failingAlone`; undefined if it is not, or is unreachable. */
+  /** For how long it has not worked, if it is one of `failingAlone` or keeps restarting. */
   readonly failingElections?: number | undefined;
 }
 

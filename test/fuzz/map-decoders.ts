@@ -25,6 +25,7 @@ import { pageTopic } from '../../src/node/replica/feed/log-pages.ts';
 import { progressTopic } from '../../src/node/replica/lag/surveys.ts';
 import { shortageTopic } from '../../src/node/replica/memory/memory-usage.ts';
 import { demandTopic } from '../../src/node/replica/services/steps/demands.ts';
+import { agesCodec } from '../../src/node/replica/sessions/ages.ts';
 import { noticesCodec } from '../../src/node/replica/sleep/pulses.ts';
 import { newMemoryWatch } from '../../src/node/replica/state/memory.ts';
 import { holdsCodec } from '../../src/node/shared/formats/holds.ts';
@@ -104,6 +105,7 @@ const doubt = {
 export const mapDecoders: readonly Decoder[] = [
   described('partition-map', mapCodec, [system.map, map, namedMap]),
   described('hash-spaces', spacesCodec, [[{ partitionId: 7, space: 2 }]]),
+  described('session-ages', agesCodec, [[{ partitionId: 1, marks: [{ index: 9, ageMs: 5_000 }] }]]),
   described('member-holds', holdsCodec, [[{ nodeId: 'c', generation: 7 }]]),
   described('skips', skipsCodec, [
     [{ partitionId: 1, index: 9, term: 2, split: { targetId: 3, version: 4 }, what: 'the split' }],

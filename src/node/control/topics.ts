@@ -3,10 +3,12 @@
 import type { Topic } from '../peers/index.ts';
 import { clockTopic } from '../peers/index.ts';
 import { balanceTopics } from './balance/balancer.ts';
+import { receiverTopic } from './balance/moves.ts';
 import { newsTopic } from './gossip/receiving.ts';
 import { commitTopic, mapTopic, mapVersionTopic } from './map/map-commands.ts';
 import { machinesTopic } from './partitions/machine-calls.ts';
 import { replicaTopic, splitObstacleTopic, stepTopic } from './partitions/range-calls.ts';
+import { absencesTopic } from './standbys/absences.ts';
 import { standbyHealthTopic, standbyTopic } from './standbys/report.ts';
 import type { Control } from './state/context.ts';
 
@@ -21,6 +23,8 @@ export const controlTopics: readonly Topic<unknown, unknown, Control>[] = [
   machinesTopic,
   clockTopic,
   standbyTopic,
+  absencesTopic,
+  receiverTopic,
   standbyHealthTopic,
   ...balanceTopics,
 ];

@@ -31,10 +31,23 @@ export async function tryInquire<Request, Response>(
 ): Promise<Response | undefined> {
   if (inquiryObstacle(peers, peer) !== undefined) return undefined;
   const limits = { deadlineMs: nowMs(peers) + inquiryTimeoutMs, signal: undefined };
+  return await tryCallPeer(peers, peer, { ...call, limits });
+}
+
+/**
+ * Calls a peer once. Resolves with undefined if it does not answer, or refuses.
+ * @throws ABORTED if the caller's signal has fired, and any error that is a bug of this node
+ */
+export async function tryCallPeer<Request, Response>(
+  peers: Peers,
+  peer: NodeId,
+  call: PeerCall<Request, Response>,
+): Promise<Response | undefined> {
   try {
-    return await callPeer(peers, peer, { ...call, limits });
+    return await callPeer(peers, peer, call);
   } catch (error) {
-    if (isKommanderError(error)) return undefined;
-    throw error;
+    if (!isKommanderError(error)) throw error;
+    if (error.code === 'ABORTED' && call.limits.signal?.aborted) throw error;
+    return undefined;
   }
 }

@@ -12,7 +12,7 @@ import type { BalanceStep } from '../../shared/index.ts';
 import { backgroundOperation, pause, systemPartition } from '../operation.ts';
 import type { QueuedMove, Watch, WatchedPartition } from '../state/balance.ts';
 import type { Control } from '../state/context.ts';
-import { makeMove } from './moves.ts';
+import { isFaultOfReceiver, makeMove } from './moves.ts';
 import { nowElections } from './reports.ts';
 
 export const moveLimits = {
@@ -28,6 +28,8 @@ export const moveLimits = {
   retryElectionsMax: 64,
   /** A partition does not return for this long to a node that it has left because of load. */
   awayElections: 300,
+  /** A node that has failed to take a replica is passed over for this long. */
+  passedOverElections: 300,
 } as const;
 
 /**
@@ -88,7 +90,14 @@ async function makeAndNote(
   watch: Watch,
   { move, plannedFingerprint }: QueuedMove,
 ): Promise<void> {
-  await makeMove(control, move, plannedFingerprint);
+  try {
+    await makeMove(control, move, plannedFingerprint);
+  } catch (error) {
+    const receiver = move.kind === 'replica' ? watch.nodes.get(move.to ?? '') : undefined;
+    if (receiver !== undefined && (await isFaultOfReceiver(control, move, error)))
+      receiver.passedOverUntil = nowElections(control) + moveLimits.passedOverElections;
+    throw error;
+  }
   noteStep(control, watch, stepOf(move));
   const watched = watch.partitions.get(move.partition.partitionId);
   if (watched === undefined) return;

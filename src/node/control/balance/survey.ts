@@ -140,12 +140,17 @@ function delaysOf(control: Control, before: Meters, after: Meters): Delays {
 }
 
 function withHealth(watch: Watch, node: PlacedNode, now: number): PlacedNode {
-  const { lastSeenAt = now, health = goodHealth } = watch.nodes.get(node.nodeId) ?? {};
+  const {
+    lastSeenAt = now,
+    health = goodHealth,
+    passedOverUntil = now,
+  } = watch.nodes.get(node.nodeId) ?? {};
   const isSlow = node.state === 'healthy' && now < health.slowUntil;
   return {
     ...node,
     state: isSlow ? 'slow' : node.state,
     isLost: now - lastSeenAt >= lostAfterTimeouts,
+    isPassedOver: now < passedOverUntil,
   };
 }
 

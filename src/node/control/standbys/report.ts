@@ -10,6 +10,7 @@ import { callPeer, isUnknownCall, peerHas } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
 import { cannotStore, hasReplica, isLagging, isOfAbsentMachine } from '../../replica/index.ts';
 import { nowMs } from '../../shared/index.ts';
+import { collectReports } from '../balance/reports.ts';
 import type { Operation } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 import type { StandbyHealth, StandbyReport } from '../state/standbys.ts';
@@ -72,6 +73,18 @@ export async function tryAskMember(
     if (!isKommanderError(error) || error.code === 'ABORTED') throw error;
     return false;
   }
+}
+
+/** The partitions that have no leader, and that some member reports as failing. */
+export async function stoppedPartitionIds(operation: Operation): Promise<PartitionId[]> {
+  const { control, limits } = operation;
+  const reports = await collectReports(control, limits, true);
+  await Promise.all([...reports.keys()].map((nodeId) => tryAskMember(operation, nodeId)));
+  const led = [...reports.values()].flatMap((report) => report.led);
+  const ledIds = new Set(led.map(({ partitionId }) => partitionId));
+  return [...reports.keys()]
+    .flatMap((nodeId) => control.standbys.reports.get(nodeId)?.failingIds ?? [])
+    .filter((id) => id !== 0 && !ledIds.has(id));
 }
 
 /**

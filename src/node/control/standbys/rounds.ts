@@ -19,6 +19,7 @@ import { nowMs } from '../../shared/index.ts';
 import { backgroundOperation, leadsSystem, type Operation, systemPartition } from '../operation.ts';
 import { setMembers } from '../set-members.ts';
 import type { Control } from '../state/context.ts';
+import { learnAbsences } from './absences.ts';
 import { tryAskMember, watchOwnHealth } from './report.ts';
 import { type ClusterSurvey, removalElections, surveyCluster, voterSurvey } from './survey.ts';
 import { tryMoveVotes, unalignedIds } from './vote-moves.ts';
@@ -28,6 +29,7 @@ export function tickStandbys(control: Control): void {
   const { standbys, settings, node } = control;
   if (settings.voters === undefined || node.state !== 'running') return;
   watchOwnHealth(control);
+  learnAbsences(control);
   const system = systemPartition(control);
   standbys.isAwaitingVotes ??= !(
     hasReplica(system) && isVoter(system.raft.confState, system.raft.id)
@@ -57,7 +59,10 @@ async function runRound(operation: Operation): Promise<void> {
   try {
     const isInCharge = await isKeeper(operation);
     // Missed answers count only from one survey to the next.
-    if (!isInCharge) standbys.missedSinceTicks.clear();
+    if (!isInCharge) {
+      standbys.missedSinceTicks.clear();
+      standbys.troubledSinceTicks.clear();
+    }
     if (!isInCharge && standbyProblem(control) === undefined) return;
     const survey = await surveyCluster(operation);
     if (standbys.isAwaitingVotes && isAtRest(control, survey)) standbys.isAwaitingVotes = false;

@@ -13,7 +13,12 @@ import {
   type Tally,
 } from '../../../cluster/placement.ts';
 import { memberNamed } from '../../../cluster/roster.ts';
-import { failingAlone, type SurveyedNode, type VoterSurvey } from '../../../cluster/standbys.ts';
+import {
+  failingAlone,
+  replacedElections,
+  type SurveyedNode,
+  type VoterSurvey,
+} from '../../../cluster/standbys.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { hasContact, nodesOf } from '../../peers/index.ts';
@@ -24,6 +29,7 @@ import { findMembers, type MembersWithLeader } from '../members/member-lookup.ts
 import { leadsSystem, type Operation, systemPartition } from '../operation.ts';
 import type { LeaderReport } from '../state/balance.ts';
 import type { Control } from '../state/context.ts';
+import { absentTicks, noteWorking, troubledElections } from './absences.ts';
 import { tryAskMember } from './report.ts';
 
 /**
@@ -75,6 +81,7 @@ export async function surveyCluster(operation: Operation): Promise<ClusterSurvey
     ]),
   );
   const failingNodeIds = failingAlone([system, ...found.partitions], failures);
+  noteWorking(control, reports, failingNodeIds);
   return { reports, system, ...found, failingNodeIds };
 }
 
@@ -158,31 +165,26 @@ function surveyedNode(
   const isReachable = isHeard && node.state !== 'unreachable';
   // A node without the option joins as a voter, and gets its vote in partition 0 last.
   const keepsRole = phase === 'leaving' || (phase === 'joiningAsVoter' && isReachable);
+  const isFailing = isReachable && failingNodeIds.has(nodeId);
+  const elections = Math.max(
+    troubledElections(control, nodeId),
+    isFailing ? (report?.failingElections ?? 0) : 0,
+  );
+  // A partition that has stopped everywhere says nothing against a standby in the others.
+  const sharesTrouble = !isFailing && report?.failingIds?.some((id) => id !== 0) === true;
   return {
     ...node,
     role: keepsRole ? node.role : roleIn(system, nodeId),
     state: isReachable ? node.state : 'unreachable',
     wantedCount: report?.wantedCount,
     isWilling: report?.isWilling === true,
-    isCaughtUp: report?.isBehind === false && system.caughtUp.includes(nodeId),
+    isCaughtUp: (report?.isBehind === false || sharesTrouble) && system.caughtUp.includes(nodeId),
     isStopping: isReachable && report?.isStopping === true,
     isLeaving: phase === 'leaving',
     failingElections:
-      isReachable && failingNodeIds.has(nodeId) ? report?.failingElections : undefined,
+      isFailing || (!isReachable && elections >= replacedElections) ? elections : undefined,
     absentElections: isReachable ? 0 : absentTicks(control, nodeId) / settings.electionTicks,
   };
-}
-
-/**
- * A member is absent while it is silent, or while it is heard but does not answer, as over a link
- * that works one way. The time in which this node was cut off itself does not count: after an
- * outage, the members that return last must not be taken for lost.
- */
-function absentTicks({ standbys, peers, node }: Control, nodeId: NodeId): number {
-  const silentTicks = peers.table.get(nodeId)?.silentTicks ?? 0;
-  const sinceTick = standbys.missedSinceTicks.get(peers.replicaIds.get(nodeId) ?? 0);
-  const missedTicks = node.tickCount - (sinceTick ?? node.tickCount);
-  return Math.min(Math.max(silentTicks, missedTicks), node.tickCount - standbys.cutOffAtTick);
 }
 
 /** The absence after which a member is removed: the longest that a reachable member asks for. */

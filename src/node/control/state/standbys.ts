@@ -43,6 +43,12 @@ export interface StandbyWork {
    * node may take the name of a removed one between two surveys.
    */
   readonly missedSinceTicks: Map<ReplicaId, number>;
+  /** Since when each member has been absent or failing, with no process that worked in between. */
+  readonly troubledSinceTicks: Map<ReplicaId, number>;
+  /** Since when each member was absent at this node's start, as the peers in `askedIds` said. */
+  readonly absentSinceTicks: Map<ReplicaId, number>;
+  readonly askedIds: Set<NodeId>;
+  runningSinceTick: number | undefined;
   /**
    * Whether the node is not ready, because it has started without a vote and has not yet seen that
    * no vote is about to move. Undefined before the first tick.
@@ -58,10 +64,14 @@ export function newStandbyWork(): StandbyWork {
     round: undefined,
     removal: undefined,
     dueTick: 0,
-    cutOffAtTick: 0,
+    cutOffAtTick: -Infinity,
     reports: new Map(),
     failingSinceTick: undefined,
     missedSinceTicks: new Map(),
+    troubledSinceTicks: new Map(),
+    absentSinceTicks: new Map(),
+    askedIds: new Set(),
+    runningSinceTick: undefined,
     isAwaitingVotes: undefined,
     isStopping: false,
     problem: undefined,

@@ -14,14 +14,12 @@ export function checkSessionTableInvariants(sessionTable: SessionTable): void {
   checkTickets(sessionTable);
   checkClaims(sessionTable);
   // `index` is how far the table has followed the log. Placeholders are empty entries that reserve
-  // indexes for the commands of a later entry. `marks` record when the replica reached which index.
-  const { placeholders, index, marks } = sessionTable;
+  // indexes for the commands of a later entry.
+  const { placeholders, index } = sessionTable;
   assert(
     placeholders.throughIndex <= index,
     'Invariant: the session table includes its placeholders',
   );
-  for (let at = 1; at < marks.length; at++)
-    assert((marks[at - 1]?.atMs ?? 0) <= (marks[at]?.atMs ?? 0), 'Invariant: marks are in order');
 }
 
 function checkReceipts(sessionTable: SessionTable): void {

@@ -1,6 +1,7 @@
 // The errors of sessions (deduplicated writes) and tickets (prepared writes).
 
 import { KommanderError } from '../../../base/errors.ts';
+import { servedRows } from '../../../base/node-limits.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Decision } from '../../shared/index.ts';
 
@@ -27,7 +28,7 @@ export function rangeOutlived(partitionId: PartitionId, rangeVersion: number): K
 
 export function tooManySessions(partitionId: PartitionId, sessionsMax: number): KommanderError {
   return new KommanderError(
-    `partition ${partitionId} remembers ${sessionsMax} sessions, the maximum; nothing was written, try again later, use fewer keys with sequences, or raise sessionsMax`,
+    `partition ${partitionId} remembers ${sessionsMax} sessions, the maximum; nothing was written, try again later, use fewer keys with sequences, or lower sessionMs${sessionsMax < servedRows.sessionsMax.max ? ' or raise sessionsMax' : ''} on all nodes`,
     { code: 'TOO_MANY_SESSIONS', details: { partitionId, sessionsMax } },
   );
 }

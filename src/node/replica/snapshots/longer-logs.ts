@@ -6,13 +6,14 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import type { LogIndex } from '../../../raft/types.ts';
-import { callPeer } from '../../peers/index.ts';
+import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
+import { tryCallPeer } from '../../peers/index.ts';
 import type { WaitLimits } from '../../shared/index.ts';
 import { limitsOf, waited } from '../../shared/index.ts';
 import { stopPartition } from '../failure.ts';
 import { pageTopic } from '../feed/log-pages.ts';
 import { submitTransfer } from '../leadership/leadership.ts';
+import { chooseSuccessor } from '../leadership/successors.ts';
 import { isLeading } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -63,7 +64,10 @@ async function handOver(
   search: LogSearch,
 ): Promise<void> {
   const { fromIndex: missingIndex, term } = search;
-  for (const to of await votersWith(replicas, partition, missingIndex)) {
+  const candidates = await votersWith(replicas, partition, missingIndex);
+  for (const attempt of candidates.keys()) {
+    const to = replicas.peers.nodeIds.get(chooseSuccessor(replicas, candidates, { attempt }) ?? 0);
+    if (to === undefined) continue;
     const isCurrent = isLeading(replicas, partition) && partition.raft.currentTerm === term;
     if (!isCurrent || replicas.node.state !== 'running') return;
     const fields = { partitionId: partition.id, to, missingIndex };
@@ -88,22 +92,22 @@ async function votersWith(
   replicas: Replicas,
   partition: Partition,
   fromIndex: LogIndex,
-): Promise<NodeId[]> {
+): Promise<ReplicaId[]> {
   const { confState, id: ownId } = partition.raft;
   const request = { partitionId: partition.id, fromIndex, waitMs: 0 };
-  const answers = await Promise.allSettled(
+  const answers = await Promise.all(
     confState.voters.map(async (id) => {
       const peer = replicas.peers.nodeIds.get(id);
       if (peer === undefined || id === ownId) return [];
-      const page = await callPeer(replicas.peers, peer, {
+      const page = await tryCallPeer(replicas.peers, peer, {
         topic: pageTopic,
         request,
         limits: waitLimits(replicas),
       });
-      return page.kind === 'page' && page.entries.length > 0 ? [peer] : [];
+      return page?.kind === 'page' && page.entries.length > 0 ? [id] : [];
     }),
   );
-  return answers.flatMap((answer) => (answer.status === 'fulfilled' ? answer.value : []));
+  return answers.flat();
 }
 
 function waitLimits(replicas: Replicas): WaitLimits {

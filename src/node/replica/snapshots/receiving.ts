@@ -312,6 +312,7 @@ async function receiveAll(
     const { name } = receive;
     const fields = { partitionId: partition.id, snapshot: name, error };
     replicas.observe({ level: 'error', name: 'snapshot-not-stored', fields });
+    partition.snapshots.hasReceiveFailed = true;
     // Each attempt resends the whole snapshot, so give a full or failing disk time before the next
     // one.
     if (receive.writer !== undefined) partition.snapshots.receiveNotBeforeMs = retryAtMs(replicas);
@@ -401,6 +402,7 @@ async function tryWrite(
     await writer.append(bytes);
     receive.queuedBytes -= bytes.byteLength;
     receive.recentBytes += bytes.byteLength;
+    partition.snapshots.hasReceiveFailed = false;
     answer(replicas, partition, receive, false);
   }
   return false;

@@ -92,11 +92,8 @@ export interface SessionTable {
   readonly newSessions: LazySet<string>;
   /** The bytes of the tickets that the claimed entries open, by session. */
   readonly openingTicketBytes: LazyMap<string, number>;
-  /**
-   * When this replica had reached which index, on its monotonic clock; oldest first, at most 20.
-   * Expiry uses them to translate the age of receipts into a log index.
-   */
-  readonly marks: { readonly index: LogIndex; readonly stamp: Timestamp; readonly atMs: number }[];
+  /** Whether the peers were asked how old its entries are (`sessions/ages.ts`). */
+  hasAskedForAges: boolean;
   /** Every receipt whose `sinceIndex` is at most this index has been forgotten. */
   expiredIndex: LogIndex;
   /** This leader has proposed an expiry that has not ended. */
@@ -118,7 +115,7 @@ export function newSessionTable(): SessionTable {
     lockedIds: new Set(),
     newSessions: new LazySet(),
     openingTicketBytes: new LazyMap(),
-    marks: [],
+    hasAskedForAges: false,
     expiredIndex: 0,
     isExpiring: false,
   };
@@ -165,6 +162,11 @@ export function ownerOf(session: string): string {
   return session.startsWith(keyPrefix) ? keyPrefix : session.slice(0, session.indexOf('.'));
 }
 
+/** The sessions that count against `sessionsMax`. */
+export function keyCountOf({ sessionCounts }: SessionTable): number {
+  return (sessionCounts.get(keyPrefix) ?? 0) + (sessionCounts.get(clientPrefix) ?? 0);
+}
+
 export function countSession(
   { sessionCounts }: SessionTable,
   session: string,
@@ -177,17 +179,30 @@ export function countSession(
   else sessionCounts.set(owner, count);
 }
 
+/** `index` was committed by `atMs` on the monotonic clock, when the time was `stamp`. */
+export interface AgeMark {
+  readonly index: LogIndex;
+  readonly stamp: Timestamp;
+  readonly atMs: number;
+}
+
 /** What a node keeps for the session tables of all its partitions. */
 export interface SessionWork {
   /** The partitions whose session table has something that will expire. */
   readonly expiringPartitions: Set<PartitionId>;
   readonly sightings: WeakMap<Ticket, TicketSighting>;
+  /** By partition, oldest first. They translate the age of receipts into a log index. */
+  readonly marks: Map<PartitionId, AgeMark[]>;
+  /** When the marks were last stored, on the monotonic clock. */
+  storedAtMs: number;
 }
 
 export function newSessionWork(): SessionWork {
   return {
     expiringPartitions: new Set(),
     sightings: new WeakMap(),
+    marks: new Map(),
+    storedAtMs: 0,
   };
 }
 

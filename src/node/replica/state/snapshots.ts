@@ -38,6 +38,8 @@ export interface Snapshots {
   receive: SnapshotReceive | undefined;
   /** Earliest time to receive the next snapshot, on the monotonic clock; set after a disk error. */
   receiveNotBeforeMs: number;
+  /** Whether the last attempt to store a piece of a leader's snapshot has failed. */
+  hasReceiveFailed: boolean;
   /** Name of the partly received or not yet installed snapshot in the store. */
   draftName: string | undefined;
   /** Resolves when no received snapshot is being written. Never rejects. */
@@ -68,6 +70,7 @@ export function newSnapshots(latest: Snapshot | undefined): Snapshots {
     wait: undefined,
     receive: undefined,
     receiveNotBeforeMs: 0,
+    hasReceiveFailed: false,
     draftName: undefined,
     pendingReceive: resolved,
     search: undefined,

@@ -40,6 +40,7 @@ export const findingCauses = [
   'replica-lagging',
   // Problems that do not stop any write yet.
   'entries-missed',
+  'sessions-filling',
   'backup-behind',
   'backup-damaged',
   'consumer-stuck',

@@ -51,6 +51,8 @@ export const metaKeys = {
   missedEntries: 'missed-entries-',
   /** The sets of machines that the cluster has run (`replica/loop/images.ts`). */
   images: 'images',
+  /** How old the entries of the session tables are (`sessions/ages.ts`). */
+  sessionAges: 'session-ages',
   /** The entries that an operator has decided to skip (`skips.ts`). */
   skips: 'skips',
   /** The entries at which replicas have stopped (`skips.ts`). */
