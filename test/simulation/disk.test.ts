@@ -37,11 +37,17 @@ walContract(
   async () => {
     const disk = newDisk(1, () => performance.now());
     return {
+      disk,
       wal: () => rocksdbWal({ path: 'simulated', ...disk.attach(realProcess()) }),
       remove: async () => {},
     };
   },
-  { seeds: [1, 2] },
+  {
+    seeds: [1, 2],
+    failWrites({ disk }, isFailing) {
+      disk.state = isFailing ? 'failing' : 'good';
+    },
+  },
 );
 
 /** A disk in virtual time, and processes on it. */

@@ -38,28 +38,42 @@ export interface WalPlace {
 
 /** An open store that can be restarted. */
 export interface Store {
+  readonly place: WalPlace;
   wal: Wal;
   contents: WalContents;
   /** What the store must hold after the batches of `writeBoth`. */
   readonly model: WalModel;
-  /** Closes the store and opens it again. */
-  reopen(): Promise<WalContents>;
+  /** Closes the store and opens it again. One that is broken may fail to close. */
+  reopen(how?: { readonly isBroken: boolean }): Promise<WalContents>;
 }
 
 export async function openStore(place: WalPlace): Promise<Store> {
   const wal = place.wal();
   const store: Store = {
+    place,
     wal,
-    contents: await wal.open(),
+    contents: withoutBuffers(await wal.open()),
     model: emptyModel(),
-    async reopen() {
-      await store.wal.close();
+    async reopen(how) {
+      await (how?.isBroken ? Promise.allSettled([store.wal.close()]) : store.wal.close());
       store.wal = place.wal();
-      store.contents = await store.wal.open();
+      store.contents = withoutBuffers(await store.wal.open());
       return store.contents;
     },
   };
   return store;
+}
+
+/** The node accepts a `Buffer` for a `Uint8Array`, but a strict comparison tells them apart. */
+function withoutBuffers({ partitions, meta }: WalContents): WalContents {
+  const plain = (bytes: Uint8Array) => (Buffer.isBuffer(bytes) ? new Uint8Array(bytes) : bytes);
+  return {
+    partitions: partitions.map(({ base, ...rest }) => ({
+      ...rest,
+      base: { ...base, data: base.data && plain(base.data) },
+    })),
+    meta: new Map(Array.from(meta, ([name, bytes]) => [name, plain(bytes)])),
+  };
 }
 
 /** Partition 1 with three batches, of terms 1, 2 and 3: entries 1 … 5, 6 … 10 and 11 … 15. */

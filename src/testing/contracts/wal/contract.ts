@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import { seededRandom } from '../../../base/random.ts';
 import { type ContractRunner, type Rule, rulesOf, withCleanUp } from '../runner.ts';
 import { checkAll, openStore, type Store, type WalPlace, writeBoth } from './bench.ts';
+import { defineFaults, type WalFaults } from './faults.ts';
 import { defineLifecycle } from './life.ts';
 import { contentsOf, randomBatch } from './model.ts';
 import { defineReads } from './reads.ts';
@@ -17,7 +18,7 @@ import {
   defineTruncation,
 } from './writes.ts';
 
-export interface WalContractOptions {
+export interface WalContractOptions<Place extends WalPlace = WalPlace> extends WalFaults<Place> {
   /** Seeds of the random part (default 1 … 20). */
   readonly seeds?: readonly number[];
   /** Batches per seed (default 60). */
@@ -25,13 +26,13 @@ export interface WalContractOptions {
 }
 
 /** Makes an empty location. */
-export type WalPlaceFactory = () => Promise<WalPlace>;
+export type WalPlaceFactory<Place extends WalPlace = WalPlace> = () => Promise<Place>;
 
 /** Names and runs every test of the contract. */
-export function walContract(
+export function walContract<Place extends WalPlace>(
   runner: ContractRunner,
-  factory: WalPlaceFactory,
-  options: WalContractOptions = {},
+  factory: WalPlaceFactory<Place>,
+  options: WalContractOptions<Place> = {},
 ): void {
   const withPlace = rulesOf(runner, async () => {
     const place = await factory();
@@ -54,6 +55,7 @@ export function walContract(
   defineReads(define);
   defineSnapshots(define);
   defineLifecycle(define, definePlace);
+  defineFaults(define, options as WalFaults);
   const { seeds = Array.from({ length: 20 }, (_, i) => i + 1), batchesPerSeed = 60 } = options;
   for (const seed of seeds) {
     define(`random batches and restarts keep exactly what was written (seed ${seed})`, (store) =>
