@@ -7,6 +7,7 @@
 
 import * as v from 'valibot';
 import { invalidArgument, isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { onAbort } from '../../../base/on-abort.ts';
 import { listed, sizeText } from '../../../base/wording.ts';
 import { type HttpAnswer, jsonAnswer } from '../../../net/index.ts';
 import { versionAt } from '../../../node/api/services/calls/encoded-queries.ts';
@@ -180,7 +181,13 @@ export async function withStatement(
       { code: 'QUEUE_FULL' },
     );
   served.statementCount = runningCount + 1;
-  const signal = AbortSignal.any([request.signal, closing]);
+  // On Node.js 22, `AbortSignal.any` would leave something on `closing` for every statement.
+  const ending = new AbortController();
+  const releases = [request.signal, closing].map((each) =>
+    onAbort(each, () => ending.abort(each.reason)),
+  );
+  // An export has no signal of its own, and goes on after this function has returned.
+  const signal = request.signal === closing ? closing : ending.signal;
   const deadlineMs = clock.monotonicMs() + (request.timeoutMs ?? 30_000);
   const time = {
     restMs: () => deadlineMs - clock.monotonicMs(),
@@ -203,6 +210,7 @@ export async function withStatement(
       }
     }
   } finally {
+    for (const release of releases) release();
     served.statementCount = (served.statementCount ?? 1) - 1;
   }
 }

@@ -10,6 +10,7 @@
 import { errorText } from '../../../../base/error-text.ts';
 import { isKommanderError } from '../../../../base/errors.ts';
 import { uniformSpans } from '../../../../base/hash-spans.ts';
+import { onAbort } from '../../../../base/on-abort.ts';
 import { instanceOf } from '../../../../services/machine.ts';
 import type { MachineRange } from '../calls/machine-keys.ts';
 import type { ServiceAccess } from '../calls/service-access.ts';
@@ -56,8 +57,10 @@ async function runPool(work: ConsumerContext, report: HandlerPool['report']): Pr
   const { access, subscription: reading, handler, name, newRunner } = work;
   const ending = new AbortController();
   const callerSignal = reading.limits.signal;
-  const stopping =
-    callerSignal === undefined ? ending.signal : AbortSignal.any([callerSignal, ending.signal]);
+  const stopping = ending.signal;
+  // On Node.js 22, `AbortSignal.any` would leave something on the caller's signal at each restart.
+  const release = onAbort(callerSignal, () => ending.abort(callerSignal?.reason));
+  onAbort(stopping, release);
   const limits = { ...reading.limits, signal: stopping };
   const subscription = subscriptionOf(access, { ...reading, limits }, newRunner());
   const { alarms } = subscription;
