@@ -8,7 +8,7 @@ export const thresholds = {
   clockOffMs: 2_000,
   /** For how long a jump of a wall clock is reported. */
   clockJumpMs: 3_600_000,
-  /** A certificate is reported when it expires within this time: 14 days. */
+  /** A certificate is reported at most this long before it expires: 14 days. */
   certificateRestMs: 1_209_600_000,
   /** The share of `sessionsMax` that is reported. The highest stated rate of keys stays below. */
   sessionsShare: 0.9,
@@ -80,6 +80,16 @@ export const fullnessMarks = {
    */
   relieved: 0.95,
 } as const;
+
+/**
+ * How long before its end a certificate is reported. Automatic renewal must come first: usually
+ * after two thirds of the lifetime, and for the short-lived CAs of SPIRE after five sixths.
+ */
+export function certificateWarningMs(dates: Record<'validFromDate' | 'validToDate', Date>): number {
+  const lifetimeMs = Math.max(0, dates.validToDate.getTime() - dates.validFromDate.getTime());
+  const isShortLived = lifetimeMs <= thresholds.certificateRestMs;
+  return Math.min(thresholds.certificateRestMs, lifetimeMs / (isShortLived ? 8 : 4));
+}
 
 const mib = 1_048_576;
 

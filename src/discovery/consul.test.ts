@@ -163,3 +163,14 @@ test('consul: bad options are refused, and a refused token is not shown', () => 
     );
   }
 });
+
+test('consul: of the checks of a host, only that of a dead agent hides a node (slow)', async () => {
+  await using consul = await startConsul();
+  const hosts = { b: { disk: 'warning' }, c: { disk: 'critical' }, d: { serfHealth: 'critical' } };
+  for (const [nodeId, checks] of Object.entries(hosts)) {
+    consul.server.register('kommander-kommander', nodeId, { nodeId, endpoint: endpointOf(nodeId) });
+    consul.server.hostChecks.set(nodeId, checks);
+  }
+  await using a = await announced(consul, 'a');
+  await a.knows({ b: endpointOf('b'), c: endpointOf('c') });
+});

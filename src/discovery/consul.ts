@@ -136,7 +136,7 @@ function consulRegistry({ urls, settings, context }: RegistryParts, token?: stri
     call: Pick<HttpCall<Result>, 'read' | 'isWatch' | 'signal'>,
     wait = '',
   ) {
-    const path = `/v1/health/service/${service}?passing=true${wait}`;
+    const path = `/v1/health/service/${service}${wait}`;
     return http.call({ method: 'GET', path, headers, ...call });
   }
 
@@ -168,14 +168,14 @@ function consulRegistry({ urls, settings, context }: RegistryParts, token?: stri
         read(answer) {
           index = indexOf(answer);
           isFiltered = answer.headers['x-consul-results-filtered-by-acls'] === 'true';
-          return listOf(JSON.parse(answer.text)).map(nodeOf).sort(byEndpoint);
+          return listOf(JSON.parse(answer.text)).filter(isAlive).map(nodeOf).sort(byEndpoint);
         },
       }),
     // At least 1: with 0 every query would return at once.
     awaitChange: (signal) =>
       queryInstances(
         { signal, isWatch: true, read: () => {} },
-        `&index=${Math.max(1, index)}&wait=60s`,
+        `?index=${Math.max(1, index)}&wait=60s`,
       ),
     close: () => http.close(),
   };
@@ -183,6 +183,17 @@ function consulRegistry({ urls, settings, context }: RegistryParts, token?: stri
 
 function basicOf({ name, password }: RegistryUser): string {
   return `Basic ${Buffer.from(`${name}:${password}`).toString('base64')}`;
+}
+
+/**
+ * Consul's own filter `passing` would also drop an instance for any check of its host, such as one
+ * of the disk. Only `serfHealth` counts, because a dead agent never lets its TTL checks expire.
+ */
+function isAlive(instance: unknown): boolean {
+  return listOf(fieldOf(instance, 'Checks')).every((check) => {
+    const isRelevant = fieldOf(check, 'ServiceID') || fieldOf(check, 'CheckID') === 'serfHealth';
+    return !isRelevant || fieldOf(check, 'Status') !== 'critical';
+  });
 }
 
 function nodeOf(instance: unknown): DiscoveredNode {

@@ -20,6 +20,7 @@ import {
 } from '../ports/transport.ts';
 import type { Wal } from '../ports/wal.ts';
 import { drawNonce } from '../time/seed.ts';
+import { noteRegistryFailure } from './api/index.ts';
 import { callsOnceJoined } from './calls.ts';
 import type { DirectRequest, DirectResponse, FirstState, Newcomer } from './control/index.ts';
 import {
@@ -183,6 +184,12 @@ async function discover(presence: Presence, endpoint: Endpoint): Promise<void> {
       presence.discoveredNodes = nodes;
       if (presence.layers !== undefined) noteDiscovered(presence.layers.control, nodes);
     },
-    { self, clock, observer },
+    {
+      self,
+      clock,
+      observer,
+      _noteFailure: (failure) =>
+        presence.layers && noteRegistryFailure(presence.layers.api, failure),
+    },
   );
 }

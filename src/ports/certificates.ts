@@ -32,6 +32,8 @@ export interface CertificateEnd {
   readonly file: string;
   /** On the wall clock. */
   readonly endsAtMs: number;
+  /** From when on it is reported. Absent in the report of a peer, which has decided that. */
+  readonly warnsAtMs?: number;
 }
 
 export interface CertificateState {
@@ -40,7 +42,9 @@ export interface CertificateState {
    * dates.
    */
   readonly end: CertificateEnd | undefined;
-  /** The first expiry among the CAs that have signed the certificates of others. */
+  /** The `mostUrgent` expiry of that chain, which a fresh short-lived certificate does not hide. */
+  readonly urgentEnd?: CertificateEnd | undefined;
+  /** The `mostUrgent` expiry among the CAs that have signed the certificates of others. */
   readonly othersEnd: CertificateEnd | undefined;
   readonly problems: readonly CertificateProblem[];
 }
@@ -48,7 +52,7 @@ export interface CertificateState {
 /** The result of validating another party's certificate. */
 export interface CertificateVerdict {
   readonly problem: CertificateProblem | undefined;
-  /** The first expiry among those of this port's CAs on which the certificate depends. */
+  /** The `mostUrgent` expiry among those of this port's CAs on which the certificate depends. */
   readonly end: CertificateEnd | undefined;
 }
 
@@ -65,4 +69,20 @@ export function earliestExpiry(
   ends: readonly (CertificateEnd | undefined)[],
 ): CertificateEnd | undefined {
   return ends.flatMap((end) => end ?? []).sort((a, b) => a.endsAtMs - b.endsAtMs)[0];
+}
+
+/** The expiry, if it is time to report it. */
+export function ifNear(
+  end: CertificateEnd | undefined,
+  wallMs: number,
+): CertificateEnd | undefined {
+  return (end?.warnsAtMs ?? 0) <= wallMs ? end : undefined;
+}
+
+/** The first expiry among those that are near, or else among all. */
+export function mostUrgent(
+  ends: readonly (CertificateEnd | undefined)[],
+  wallMs: number,
+): CertificateEnd | undefined {
+  return earliestExpiry(ends.map((end) => ifNear(end, wallMs))) ?? earliestExpiry(ends);
 }

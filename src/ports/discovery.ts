@@ -25,6 +25,8 @@ export interface DiscoveryContext {
   };
   readonly clock: Clock;
   readonly observer: Observer;
+  /** For the registries of the library alone: why requests keep failing, or that they do not. */
+  readonly _noteFailure?: (failure: string | undefined) => void;
 }
 
 /** Finds the endpoints of other nodes. It does not decide who is a member: the cluster does. */

@@ -14,6 +14,7 @@ import { certificatesTopic } from '../../src/node/api/diagnosis/certificate-repo
 import { healthCodec } from '../../src/node/api/diagnosis/health-rules.ts';
 import { stateTopic } from '../../src/node/api/diagnosis/state-report.ts';
 import { nodeTopic, replicasTopic } from '../../src/node/api/diagnosis/topics.ts';
+import { lastEndpointsCodec } from '../../src/node/control/gossip/last-endpoints.ts';
 import { machinesTopic } from '../../src/node/control/partitions/machine-calls.ts';
 import { stopNotesCodec } from '../../src/node/replays.ts';
 import { writeTopic } from '../../src/node/replica/calls/remote.ts';
@@ -189,6 +190,7 @@ export const mapDecoders: readonly Decoder[] = [
       { number: 2, partitionId: 8, asleepAt: undefined },
     ],
   ]),
+  described('last-endpoints', lastEndpointsCodec, [[{ nodeId: 'b', endpoint: 'host:1' }]]),
   described('node-report', nodeTopic.response, [sampleNodeReport]),
   described('certificate-report', certificatesTopic.response, [
     {

@@ -26,6 +26,8 @@ export interface ConsulServer {
   register(name: string, id: string, meta: Readonly<Record<string, string>>): void;
   deregister(id: string): void;
   remainingMs(id: string): number;
+  /** By the id of an instance, the status of each check of its host. */
+  readonly hostChecks: Map<string, Readonly<Record<string, string>>>;
   /** Calls that the API does not know, and why. */
   readonly refused: string[];
   /**
@@ -103,8 +105,20 @@ export function consulServer(
     return { ID: id, Service: name, Tags: [], Address: address, Port: port, Meta: meta };
   }
 
+  function checksOf(instance: Instance) {
+    const { id } = instance;
+    const ofHost = Object.entries(server_.hostChecks.get(id) ?? {});
+    return [
+      ...ofHost.map(([CheckID, Status]) => ({ CheckID, ServiceID: '', Status })),
+      {
+        CheckID: `service:${id}`,
+        ServiceID: id,
+        Status: isPassing(instance) ? 'passing' : 'critical',
+      },
+    ];
+  }
+
   async function healthOf(name: string, query: URLSearchParams): Promise<unknown> {
-    if (query.get('passing') !== 'true') throw new Error('passing is not asked for');
     const asked = query.get('index');
     if (asked !== null && Number(asked) === index) {
       if (!/^\d+s$/.test(query.get('wait') ?? '')) throw new Error('no wait');
@@ -115,8 +129,15 @@ export function consulServer(
     }
     if (!server_.readsNodes) return [];
     return [...instances.values()]
-      .filter((instance) => instance.name === name && isPassing(instance))
-      .map((instance) => ({ Node: { Node: 'n' }, Service: serviceOf(instance), Checks: [] }));
+      .filter((instance) => instance.name === name)
+      .map((instance) => ({
+        Node: { Node: 'n' },
+        Service: serviceOf(instance),
+        Checks: checksOf(instance),
+      }))
+      .filter(
+        ({ Checks }) => !query.has('passing') || Checks.every(({ Status }) => Status === 'passing'),
+      );
   }
 
   async function answer(request: IncomingMessage): Promise<[status: number, body: unknown]> {
@@ -177,6 +198,7 @@ export function consulServer(
 
   const server_: ConsulServer = {
     instances,
+    hostChecks: new Map(),
     refused: [],
     readsNodes: true,
     tellsOfFilter: true,

@@ -3,6 +3,7 @@
 
 import type { X509Certificate } from 'node:crypto';
 import { isKommanderError } from '../../base/errors.ts';
+import { certificateWarningMs } from '../../base/thresholds.ts';
 import { certificatesIn, signerPath } from '../../net/index.ts';
 import type { ServeOptions } from '../../server/options/serve.ts';
 import { type Check, ok, unchecked, warning } from './check.ts';
@@ -13,8 +14,12 @@ type Files = Pick<ServeOptions, 'tlsCertificate' | 'tlsCa' | 'tlsPins' | 'httpSe
 export async function checkCertificates(files: Files, wallMs: number): Promise<Check[]> {
   const { tlsCertificate: file, tlsCa, tlsPins, httpSecurity } = files;
   if (file === undefined) return [ok('certificate', 'none is used')];
-  const expiry = (what: string, { validToDate }: X509Certificate): Check =>
-    judgeExpiry(what, { endsAtMs: validToDate.getTime(), wallMs });
+  const expiry = (what: string, dates: X509Certificate): Check =>
+    judgeExpiry(what, {
+      endsAtMs: dates.validToDate.getTime(),
+      wallMs,
+      warningMs: certificateWarningMs(dates),
+    });
   try {
     const chain = await certificatesIn('certificateFile', file);
     if (tlsPins !== undefined && httpSecurity === undefined)

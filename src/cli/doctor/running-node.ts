@@ -96,9 +96,10 @@ function judgeCertificates(report: Wire<NodeReport>, findings: readonly Wire<Fin
       subject === nodeId && cause.startsWith('certificate-') && measuredCauses.test(cause),
   );
   if (found.length > 0) return found.map((finding) => judgeFinding(finding, 'certificate'));
+  // Only the node knows the lifetime, and it has not warned.
   return [
     certificate
-      ? judgeExpiry(certificate.file, { ...certificate, wallMs })
+      ? judgeExpiry(certificate.file, { ...certificate, wallMs, warningMs: 0 })
       : ok('certificate', 'none that can expire is used between nodes'),
   ];
 }

@@ -49,15 +49,13 @@ export function judgeFiles(limit: number, who: 'this shell' | 'the node'): Check
 
 export function judgeExpiry(
   what: string,
-  { endsAtMs, wallMs }: Record<'endsAtMs' | 'wallMs', number>,
+  { endsAtMs, wallMs, warningMs }: Record<'endsAtMs' | 'wallMs' | 'warningMs', number>,
 ): Check {
   const restMs = endsAtMs - wallMs;
   const step = 'Renew it. A running node reads the new files by itself.';
   if (restMs <= 0) return failed('certificate', `${what} expired at ${timeText(endsAtMs)}`, step);
   const found = `${what} expires in ${durationText(restMs)}, at ${timeText(endsAtMs)}`;
-  return restMs > thresholds.certificateRestMs
-    ? ok('certificate', found)
-    : warning('certificate', found, step);
+  return restMs > warningMs ? ok('certificate', found) : warning('certificate', found, step);
 }
 
 /** How far a peer's clock is ahead, and the error bound of that measurement. */

@@ -120,7 +120,11 @@ export function redisConnection(binding: RedisBinding, servers: RedisServers): R
 
 async function answerOf({ ready, client }: Connection, command: readonly string[]) {
   await ready;
-  return client.sendCommand(command);
+  return client.sendCommand(command).catch(async (error: unknown) => {
+    if (!/unknown command/.test(messageOf(error))) throw error;
+    const role = await client.sendCommand(['ROLE']).catch(() => undefined);
+    throw Array.isArray(role) && role[0] === 'sentinel' ? new Error('it is a Sentinel') : error;
+  });
 }
 
 function connect(binding: RedisBinding, url: URL, timeoutMs: number): Connection {
@@ -212,6 +216,11 @@ function adviceOf(rights: string): readonly Advice[] {
     ],
     [/^DENIED/, 'it accepts no connections from other hosts until it has a password'],
     [/^WRONGTYPE/, 'another program uses the keys: choose another cluster name'],
+    [/is a Sentinel/, 'it stores nothing: list the URLs of the master and its replicas instead'],
+    [
+      /unknown command .select/i,
+      'it has no databases, like a Sentinel or a proxy: name the master',
+    ],
     [/unknown command/, 'scripts (EVAL) are switched off there, or it is a proxy without them'],
     [/Unknown RESP type/, 'no Redis answers there'],
   ];

@@ -89,6 +89,8 @@ const failureReasonsMax = 8;
 const changeWaitMs = 30_000;
 /** The shortest interval at which a removed entry is written again. */
 const announceAgainMs = 1_000;
+/** Failures become a finding after this time, which a restart of the registry rarely takes. */
+const lastingMs = 10_000;
 
 /**
  * Discovery through a registry. `open` does not wait for the first answer.
@@ -136,6 +138,10 @@ interface Failures {
   count: number;
   /** The reasons that were reported. */
   readonly reasons: Set<string>;
+  /** When the first of them happened. */
+  sinceMs: number;
+  /** The last reason, once they have lasted for `lastingMs`. */
+  lastingReason: string | undefined;
 }
 
 interface OpenRegistry {
@@ -184,7 +190,7 @@ function openRegistry(
 }
 
 function noFailures(): Failures {
-  return { count: 0, reasons: new Set() };
+  return { count: 0, reasons: new Set(), sinceMs: 0, lastingReason: undefined };
 }
 
 /**
@@ -364,6 +370,7 @@ function noteSuccess(open: OpenRegistry, operation: Operation): void {
   const attempts = failures.count;
   failures.count = 0;
   failures.reasons.clear();
+  if (failures.lastingReason !== undefined) noteLasting(open, failures, undefined);
   if (attempts > 0) observe(open, 'info', 'registry-recovered', { operation, attempts });
 }
 
@@ -373,11 +380,21 @@ function noteFailure(open: OpenRegistry, operation: Operation, error: unknown): 
   const failures = open.failures[operation];
   failures.count += 1;
   const reason = String(error);
+  const nowMs = open.context.clock.monotonicMs();
+  if (failures.count === 1) failures.sinceMs = nowMs;
+  if (nowMs - failures.sinceMs >= lastingMs) noteLasting(open, failures, reason);
   if (failures.reasons.size < failureReasonsMax && !failures.reasons.has(reason)) {
     failures.reasons.add(reason);
     observe(open, 'warn', 'registry-failing', { operation, error });
   }
   return backoffMs(open.random, failures.count, { msMin: backoffMsMin, msMax: renewalMs(open) });
+}
+
+/** A watch that fails does no harm, because the entries are read again after each failure. */
+function noteLasting(open: OpenRegistry, failures: Failures, reason: string | undefined): void {
+  failures.lastingReason = reason;
+  const lasting = open.failures.list.lastingReason ?? open.failures.announce.lastingReason;
+  open.context._noteFailure?.(lasting && `${open.registry.name}: ${lasting}`);
 }
 
 function renewalMs({ rules }: OpenRegistry): number {

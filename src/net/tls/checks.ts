@@ -5,13 +5,15 @@
 import { X509Certificate } from 'node:crypto';
 import type { DetailedPeerCertificate, TLSSocket } from 'node:tls';
 import { isKommanderError } from '../../base/errors.ts';
-import { thresholds } from '../../base/thresholds.ts';
+import { certificateWarningMs } from '../../base/thresholds.ts';
 import {
   type CertificateEnd,
   type CertificateProblem,
   type CertificateState,
   type CertificateVerdict,
   earliestExpiry,
+  ifNear,
+  mostUrgent,
   type PeerCertificates,
 } from '../../ports/certificates.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -132,7 +134,9 @@ export class CertificateChecks implements PeerCertificates {
     for (const message of texts.filter((text) => !this.#loggedTexts.includes(text)))
       observer({ level: 'warn', name: 'certificate-unusable', fields: { message } });
     this.#loggedTexts = texts;
-    const first = earliestExpiry([state.end, state.othersEnd]);
+    const first = earliestExpiry(
+      [state.urgentEnd, state.othersEnd].map((end) => ifNear(end, clock.wallMs())),
+    );
     if (first !== undefined) this.#warnOfExpiry(first);
     return state;
   }
@@ -151,9 +155,12 @@ export class CertificateChecks implements PeerCertificates {
         text: `an open connection could not be made again: ${text}`,
       })),
     ];
+    const ownEnds = path === undefined ? [] : this.#ownExpiries(path.certificates);
+    const wallMs = this.#context.clock.wallMs();
     return {
-      end: path && this.#ownExpiry(path.certificates),
-      othersEnd: earliestExpiry([this.#lastCaExpiry(), ...verdicts.map(({ end }) => end)]),
+      end: earliestExpiry(ownEnds),
+      urgentEnd: mostUrgent(ownEnds, wallMs),
+      othersEnd: mostUrgent([this.#lastCaExpiry(), ...verdicts.map(({ end }) => end)], wallMs),
       problems: problems.flatMap((problem) => problem ?? []),
     };
   }
@@ -178,7 +185,6 @@ export class CertificateChecks implements PeerCertificates {
 
   #warnOfExpiry({ file, endsAtMs }: CertificateEnd): void {
     const { clock, observer } = this.#context;
-    if (endsAtMs - clock.wallMs() > thresholds.certificateRestMs) return;
     const last = this.#expiryWarning;
     if (last?.endsAtMs === endsAtMs && clock.monotonicMs() - last.atMs < dayMs) return;
     this.#expiryWarning = { endsAtMs, atMs: clock.monotonicMs() };
@@ -210,7 +216,10 @@ export class CertificateChecks implements PeerCertificates {
     const authorities = path.certificates.filter((each) => includes(contents.trustedCas, each));
     return {
       problem: this.#notYetValidProblem(path.certificates),
-      end: earliestExpiry(authorities.map((each) => endOf(each, 'authority', files.caFile))),
+      end: mostUrgent(
+        authorities.map((each) => endOf(each, 'authority', files.caFile)),
+        this.#context.clock.wallMs(),
+      ),
     };
   }
 
@@ -222,16 +231,16 @@ export class CertificateChecks implements PeerCertificates {
     return { kind: 'early', text };
   }
 
-  #ownExpiry([leaf, ...signers]: Chain): CertificateEnd | undefined {
+  #ownExpiries([leaf, ...signers]: Chain): CertificateEnd[] {
     const { files, contents, caFile } = this.#current;
-    return earliestExpiry([
+    return [
       endOf(leaf, 'own', files.certificateFile),
       ...signers.map((signer) =>
         includes(contents.presentedChain, signer) && !includes(contents.trustedCas, signer)
           ? endOf(signer, 'intermediate', files.certificateFile)
           : endOf(signer, 'authority', caFile),
       ),
-    ]);
+    ];
   }
 
   /**
@@ -257,7 +266,8 @@ function endOf(
   file = '',
 ): CertificateEnd {
   const endsAtMs = Math.max(0, endMsOf(certificate));
-  return { role, subject: nameText(certificate.subject), file, endsAtMs };
+  const warnsAtMs = endsAtMs - certificateWarningMs(certificate);
+  return { role, subject: nameText(certificate.subject), file, endsAtMs, warnsAtMs };
 }
 
 function includes(certificates: readonly X509Certificate[], one: X509Certificate): boolean {

@@ -414,8 +414,9 @@ test('a directory that is replaced through its symbolic link is noticed, as in K
 
 test('there is a warning once a day for a certificate that expires within 14 days', async (t) => {
   const directory = temporaryDirectory(t);
-  await writeCertificates({ directory, nodes: ['a'], hosts: [], days: 16 });
+  await writeCertificates({ directory, nodes: ['a'], hosts: [], days: 90 });
   const { clock, events, look } = await open(t, filesOf(directory, 'a'));
+  clock.stall(74 * dayMs);
   const days: number[] = [];
   for (let day = 0; day < 5; day++) {
     events.length = 0;

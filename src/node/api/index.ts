@@ -16,6 +16,7 @@ export { noteUnwatched, tickHistory } from './diagnosis/history.ts';
 export { noteIncident } from './diagnosis/incidents.ts';
 export { diagnosisMethods } from './diagnosis/methods.ts';
 export { withAdviceOnPort } from './diagnosis/port-advice.ts';
+export { noteRegistryFailure } from './diagnosis/registry-rules.ts';
 export { tickHealing } from './divergence/automatic-rebuild.ts';
 export { verify } from './divergence/comparison-on-demand.ts';
 export { rebuild } from './divergence/rebuild.ts';

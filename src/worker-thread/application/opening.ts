@@ -52,6 +52,7 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
         self,
         clock,
         observer: logger,
+        _noteFailure: (failure) => channel.tell('registryFailure', failure),
       }),
     closeDiscovery: async () => discovery?.close(),
   });

@@ -43,6 +43,7 @@ type Early =
   | keyof TransportHandlers
   | 'open'
   | 'discovered'
+  | 'registryFailure'
   | 'stats'
   | 'applyBug'
   | 'incident'
@@ -58,12 +59,14 @@ const channel: ChannelToApplication = new Channel(
 const notices = new Notices(channel);
 const standIns = new StandIns(channel);
 let discovered: ((nodes: readonly DiscoveredNode[]) => void) | undefined;
+let noteFailure: ((failure: string | undefined) => void) | undefined;
 let adapters: { readonly wal: Wal; readonly transport: Transport } | undefined;
 
 process.once('exit', () => channel.close(new Error('the thread has ended')));
-channel.serve<'open' | 'discovered' | 'stats' | keyof TransportHandlers>({
+channel.serve<'open' | 'discovered' | 'registryFailure' | 'stats' | keyof TransportHandlers>({
   open,
   discovered: (nodes) => discovered?.(nodes),
+  registryFailure: (failure) => noteFailure?.(failure),
   stats: (name) => (adapters?.[name] as { stats(): unknown } | undefined)?.stats(),
   ...transportHandlers(() => adapters?.transport),
 });
@@ -167,7 +170,8 @@ function savedIndexOptions({ savedIndex }: SentOptions): Partial<NodeOptions> {
 function discoveryOf(known: SentOptions['discovery']): Discovery {
   return {
     ...known,
-    open(changed, { self }) {
+    open(changed, { self, _noteFailure }) {
+      noteFailure = _noteFailure;
       discovered = changed;
       return channel.call('openDiscovery', self);
     },

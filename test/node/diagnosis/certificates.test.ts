@@ -16,6 +16,7 @@ import {
   pemOf,
   type Signed,
   signed,
+  type Wishes,
 } from '../../support/authorities.ts';
 import { freePorts } from '../../support/ports.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
@@ -76,8 +77,8 @@ async function twoNodes(t: TestContext) {
     logged,
     trust: (nodeId: string, ...all: Signed[]) =>
       change(nodeId, ({ caFile }) => writeFileSync(caFile, pemOf(...all))),
-    async renew(this: void, nodeId: string, by: Signed): Promise<void> {
-      const own = await signed(nodeId, { by });
+    async renew(this: void, nodeId: string, by: Signed, wishes: Wishes = {}): Promise<void> {
+      const own = await signed(nodeId, { by, ...wishes });
       await change(nodeId, (files) => install(files, own));
     },
   };
@@ -203,4 +204,20 @@ test('a client whose CA is dropped is found at either port while it is connected
     await found(node);
     await trust(old, next);
   }
+});
+
+test('a certificate is said to expire only when its renewal is overdue', async (t) => {
+  const { a, logged, trust, renew } = await twoNodes(t);
+  const ofDay = await authority('of a day', { fromDays: -0.85, days: 0.15 });
+  const ending = await authority('ending', { fromDays: -3_000, days: 13 });
+  await Promise.all(['a', 'b'].map((nodeId) => trust(nodeId, old, ofDay, ending)));
+  await renew('b', ofDay, { fromDays: -0.02, days: 0.02 });
+  assert.deepEqual((await a.explain()).findings.filter(isAbout), []);
+  assert.doesNotMatch(logged.join(), /certificate-ends-soon/);
+  await renew('b', old, { fromDays: -0.9, days: 0.1 });
+  await found(a, 'certificate-expiring b');
+  // A fresh certificate ends before its CA, and must not hide that.
+  await renew('b', ending, { fromDays: 0, days: 1 });
+  const findings = await found(a, 'certificate-expiring a', 'certificate-expiring b');
+  assert.match(String(findings.at(-1)?.summary), /^the CA of node b/);
 });

@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type DynamicDiscovery, dynamicDiscovery } from '../../../src/discovery/dynamic.ts';
+import { registryDiscovery } from '../../../src/discovery/registry/registry.ts';
 import { openNode } from '../../../src/node/node.ts';
 import type { NodeOptions } from '../../../src/node/shared/api/options.ts';
 import type { DiscoveryContext } from '../../../src/ports/discovery.ts';
@@ -242,4 +243,39 @@ test('a discovery that cannot be opened fails the opening of the node, and every
   assert.equal(error.message, 'no such interface');
   await cluster.openAll();
   await cluster.leader();
+});
+
+test('nodes that restart where they were need no registry, whose lasting failure is a finding (slow)', async () => {
+  await using cluster = strangers().cluster;
+  const refused = new Set<string>();
+  const open = (nodeId: string) => {
+    async function list() {
+      if (refused.has(nodeId)) throw new Error('wrong password');
+      return members.map((id) => ({ nodeId: id, endpoint: cluster.seat(id).endpoint }));
+    }
+    const connect = async () => ({ name: 'a registry', pauseMs: 500, list, close() {} });
+    return cluster.open(nodeId, {
+      discovery: registryDiscovery({ ttlMs: 3_000, timeoutMs: 500, connect }),
+    });
+  };
+  const foundAfter = async (waitMs: number): Promise<string[]> => {
+    await cluster.run(waitMs);
+    const { findings } = await cluster.drive(cluster.node('a').explain());
+    return findings.flatMap(({ cause, nodeId, evidence }) =>
+      cause === 'registry-failing' ? `${nodeId}: ${evidence.join()}` : [],
+    );
+  };
+  for (const nodeId of members) await open(nodeId);
+  await cluster.leader();
+  refused.add('b');
+  assert.deepEqual(await foundAfter(9_000), []);
+  assert.deepEqual(await foundAfter(4_000), ['b: a registry: Error: wrong password']);
+  assert.match(JSON.stringify(cluster.node('b').metrics()), /registry-failing/);
+  refused.clear();
+  assert.deepEqual(await foundAfter(2_000), []);
+  for (const nodeId of members) refused.add(nodeId);
+  for (const nodeId of members) await cluster.crash(nodeId);
+  for (const nodeId of members) await open(nodeId);
+  await cluster.leader();
+  await cluster.drive(cluster.node('a').replicate(1, 'put', text('again'), { retry: true }));
 });

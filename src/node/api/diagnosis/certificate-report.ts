@@ -14,7 +14,8 @@ import {
   type CertificateState,
   type CertificateVerdict,
   certificateFaults,
-  earliestExpiry,
+  ifNear,
+  mostUrgent,
   type PeerCertificates,
 } from '../../../ports/certificates.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -29,7 +30,7 @@ const pause = { msMin: 2_000, msPerPeer: 200 } as const;
 const problemsMax = 16;
 
 const expiryCodec = optional(
-  record<CertificateEnd>({
+  record<Omit<CertificateEnd, 'warnsAtMs'>>({
     role: choice(['own', 'intermediate', 'authority']),
     subject: text,
     file: text,
@@ -38,7 +39,7 @@ const expiryCodec = optional(
 );
 const problem = record<CertificateProblem>({ kind: choice(certificateFaults), text });
 const state = optional(
-  record<CertificateState>({
+  record<Omit<CertificateState, 'urgentEnd'>>({
     end: expiryCodec,
     othersEnd: expiryCodec,
     problems: list(problem, problemsMax),
@@ -67,16 +68,20 @@ export const chainTopic: Topic<void, string | undefined, Api> = {
   answer: (api) => api.peers.transport._certificates?.()?.shownChain(),
 };
 
+/** Has only the expiries that are near, because other nodes do not know the lifetimes. */
 export function certificateReport(api: Api): CertificateReport {
   const { http, verdicts } = api.certificates;
   const localCertificates = api.peers.transport._certificates?.()?.state();
   const peerEnds = [...verdicts.values()].map((verdict) => verdict.end);
+  const wallMs = api.settings.clock.wallMs();
+  const reported = (port: CertificateState, others: typeof peerEnds): CertificateState => ({
+    end: ifNear(port.urgentEnd, wallMs),
+    othersEnd: ifNear(mostUrgent([port.othersEnd, ...others], wallMs), wallMs),
+    problems: port.problems,
+  });
   return {
-    nodes: localCertificates && {
-      ...localCertificates,
-      othersEnd: earliestExpiry([localCertificates.othersEnd, ...peerEnds]),
-    },
-    http,
+    nodes: localCertificates && reported(localCertificates, peerEnds),
+    http: http && reported(http, []),
     refusals: [...verdicts].flatMap(([peer, { problem }]) => (problem ? { peer, problem } : [])),
   };
 }

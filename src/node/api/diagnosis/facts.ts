@@ -92,6 +92,7 @@ export interface Facts {
   /** The nodes whose entries have recently failed to reach peers that answered them. */
   readonly unreachedPeers?: ReadonlyMap<NodeId, Unreached | undefined>;
   readonly certificates?: ReadonlyMap<NodeId, CertificateReport>;
+  readonly registryFailures?: ReadonlyMap<NodeId, string | undefined>;
   /** The bytes of each partition's state, if the peers were asked. */
   readonly stateSizes?: ReadonlyMap<PartitionId, number>;
   /** The typed machines of these partitions, if the peers were asked. */

@@ -25,6 +25,7 @@ import {
 } from './machine-rules.ts';
 import { failureFinding, nodeFindings, removalFinding } from './node-rules.ts';
 import { partitionFindings } from './partition-rules.ts';
+import { registryFindings } from './registry-rules.ts';
 import { withRuntimes } from './runtime-rules.ts';
 import { serviceFindings } from './service-rules.ts';
 import { differingOptionFindings, withStandbyAdvice } from './standby-rules.ts';
@@ -57,6 +58,7 @@ export function uncappedFindingsOf(facts: Facts): Finding[] {
     ...unreachedFindings(facts),
     ...reports.flatMap(nodeFindings),
     ...certificateFindings(facts),
+    ...registryFindings(facts),
     ...clockFindings(facts),
   ]);
   if (ownReport.state !== 'running') return roots;

@@ -30,6 +30,7 @@ import { certificatesTopic, chainTopic } from './certificate-report.ts';
 import { founderTopic } from './founder-rules.ts';
 import { incidentsTopic } from './incidents.ts';
 import { nodeReport } from './node-report.ts';
+import { registryTopic } from './registry-rules.ts';
 import { isRemarkable, replicaReport } from './replica-report.ts';
 import { runtimeTopic } from './runtime-rules.ts';
 import { servicesTopic } from './service-report.ts';
@@ -163,6 +164,7 @@ export const diagnosisTopics: readonly Topic<unknown, unknown, Api>[] = [
   certificatesTopic,
   chainTopic,
   founderTopic,
+  registryTopic,
   runtimeTopic,
 ];
 

@@ -55,6 +55,8 @@ export interface ServiceHistory {
 }
 
 export interface History {
+  /** Why the requests of discovery to its registry keep failing. */
+  registryFailure: string | undefined;
   readonly startedAtMs: number;
   /** The peers at the last tick. */
   peerIds: readonly NodeId[];
@@ -80,6 +82,7 @@ export interface History {
 export function newHistory(startedAtMs: number): History {
   return {
     startedAtMs,
+    registryFailure: undefined,
     peerIds: [],
     removedAtMs: new Map(),
     syncCount: 0,

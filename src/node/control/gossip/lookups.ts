@@ -64,6 +64,8 @@ function endpointsToAsk(control: Control): Endpoint[] {
     (one) => one.endpoint ?? [],
   );
   const endpoints = new Set([...listed, ...(control.settings.join ?? [])]);
+  for (const [nodeId, endpoint] of control.gossip.lastEndpoints)
+    if (control.peers.table.get(nodeId)?.isConnected === false) endpoints.add(endpoint);
   for (const { endpoint, isConnected } of control.peers.table.values()) {
     if (endpoint === undefined) continue;
     // Another member may have taken the endpoint of one that is not reached.

@@ -3,6 +3,7 @@
 import { isMetaStored } from '../../replica/index.ts';
 import type { Control } from '../state/context.ts';
 import { connectMissing } from './endpoints.ts';
+import { storeLastEndpoints } from './last-endpoints.ts';
 import { probeEndpoints } from './lookups.ts';
 import { disconnectRemoved, nodeRemoved } from './roster.ts';
 import { repeatGossip } from './sending.ts';
@@ -13,6 +14,7 @@ export function tickGossip(control: Control): void {
   endRemoved(control);
   if (node.state === 'failed') return;
   repeatGossip(control);
+  if (settings.hasDiscovery) storeLastEndpoints(control);
   if (node.state === 'closing' || node.tickCount % settings.electionTicks !== 0) return;
   connectMissing(control);
   if (node.tickCount % (2 * settings.electionTicks) === 0) probeEndpoints(control);

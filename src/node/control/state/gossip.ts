@@ -10,6 +10,8 @@ export interface Gossip {
   endpoint: Endpoint;
   /** The last report of discovery. */
   discoveredNodes: readonly DiscoveredNode[];
+  /** Where peers were last connected, also before this start, if the roster did not say so. */
+  readonly lastEndpoints: Map<NodeId, Endpoint>;
   /** This start, and the earlier ones with this directory. */
   ownStart: MemberStart;
   /** The time of the last synced write that peers were told of. */
@@ -31,6 +33,7 @@ export function newGossip(endpoint: Endpoint, ownStart: MemberStart): Gossip {
   return {
     endpoint,
     discoveredNodes: [],
+    lastEndpoints: new Map(),
     ownStart,
     toldSyncedAt: 0,
     askedRoster: { version: 0, untilTick: 0 },

@@ -65,6 +65,7 @@ export const findingCauses = [
   'version-held-back',
   'edit-not-frozen',
   'state-lacks-fields',
+  'registry-failing',
   'host-shared',
   'join-advised',
   'voters-differ',

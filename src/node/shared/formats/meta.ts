@@ -35,6 +35,8 @@ export const metaKeys = {
   incarnation: 'incarnation',
   /** The last known starts of the other members (`gossip/starts.ts`). */
   starts: 'member-starts',
+  /** Where the other members were last reached (`gossip/last-endpoints.ts`). */
+  lastEndpoints: 'last-endpoints',
   /** The last starts with this directory. */
   ownStarts: 'own-starts',
   /** The runtime of the last start, as UTF-8 (`replays.ts`). */

@@ -2,31 +2,31 @@
 // has.
 
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
 import { test } from 'node:test';
 import { createServer as createTlsServer } from 'node:tls';
 import { createClient } from 'redis';
-import { freePorts } from '../../test/support/ports.ts';
+import { isKommanderError } from '../../src/base/errors.ts';
+import { importRedis } from '../../src/discovery/redis/client.ts';
+import { type RedisDiscoveryOptions, redisDiscovery } from '../../src/discovery/redis.ts';
+import { entriesMax } from '../../src/discovery/registry/known-nodes.ts';
+import { systemClock } from '../../src/time/system-clock.ts';
+import { freePorts } from '../support/ports.ts';
 import {
   announced,
   endpointOf,
   type RegistryBackend,
   registryRules,
-} from '../../test/support/registry-rules.ts';
+} from '../support/registry-rules.ts';
 import {
   redisCommand,
   redisPassword,
   type ServerCommand,
   skipWithout,
   startServer,
-} from '../../test/support/registry-servers.ts';
-import { until } from '../../test/support/until.ts';
-import { isKommanderError } from '../base/errors.ts';
-import { systemClock } from '../time/system-clock.ts';
-import { importRedis } from './redis/client.ts';
-import { type RedisDiscoveryOptions, redisDiscovery } from './redis.ts';
-import { entriesMax } from './registry/known-nodes.ts';
+} from '../support/registry-servers.ts';
+import { until } from '../support/until.ts';
 
 const skip = skipWithout('redis-server');
 const nodeKey = (nodeId: string): string => `kommander:{kommander}:node:${nodeId}`;
@@ -405,4 +405,21 @@ test('redis: a node that listens everywhere must say where others find it', asyn
     (error) => isKommanderError(error, 'INVALID_OPTION') && error.details.option === 'advertise',
   );
   await discovery.close();
+});
+
+test('redis: the error at a Sentinel says that it is one (slow)', { skip }, async () => {
+  await using redis = await startRedis({
+    command: 'redis-server',
+    arguments({ ports: [port], directory }) {
+      const file = `${directory}/sentinel.conf`;
+      writeFileSync(file, `bind 127.0.0.1\nport ${port}\nrequirepass "${redisPassword}"\n`);
+      return [file, '--sentinel'];
+    },
+  });
+  for (const url of [redis.url, `${redis.url}/1`]) {
+    const discovery = () => redisDiscovery({ url, timeoutMs: 60_000 });
+    await using a = await announced({ ...redis, discovery }, 'a');
+    await until(() => a.events.length > 0);
+    assert.match(String(a.events[0]?.fields.error), /a Sentinel.* the master/);
+  }
 });
