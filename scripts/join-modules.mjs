@@ -1,15 +1,24 @@
 // Makes the JavaScript of the package from the compiler's modules. Node.js needs far longer to find
 // and link a module than to read its code, so the modules of a folder that are always loaded
 // together are joined into one file, `joined.js`, in that folder. Every other module keeps its own
-// file. No code is copied, so a process has each module once.
+// file. No module is in two files, so a process has each module once.
 
 import { existsSync, readFileSync } from 'node:fs';
 import path from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { rollup } from 'rollup';
 import { compacted } from './compact-module.mjs';
 
 /** Fewer modules than this are not worth the loss of their names in a stack trace. */
 const joinedMin = 3;
+
+/**
+ * Connect has Protobuf as a peer dependency, so an installer may put it beside an application's
+ * older Protobuf. Its copy imports ours. It stays among the dependencies, so that an audit sees it.
+ */
+const includedPackage = /^@connectrpc\//;
+/** Where its code and its licence go. */
+const packagesFolder = 'packages/';
 
 /** The modules of Node.js that edge runtimes offer too. */
 const ofEdgeRuntimes = /^node:(?:assert|async_hooks|buffer|events|util)\b/;
@@ -36,23 +45,30 @@ const partlyPortable = [
  * @returns {Promise<Map<string, string>>} the text of each file, by its path
  */
 export async function joinedModules(from, entries) {
-  const nameOf = (/** @type {string} */ id) => path.relative(from, id).replaceAll(path.sep, '/');
+  const isOwn = (/** @type {string} */ id) => id.startsWith(from);
+  const nameOf = (/** @type {string} */ id) =>
+    (isOwn(id)
+      ? path.relative(from, id)
+      : id.replace(/.*node_modules./, packagesFolder)
+    ).replaceAll(path.sep, '/');
   const bundle = await rollup({
     input: Object.fromEntries(entries.map((file) => [file, path.join(from, file)])),
-    external: (id) => !id.startsWith('.') && !path.isAbsolute(id),
+    external: (id) => !id.startsWith('.') && !path.isAbsolute(id) && !includedPackage.test(id),
     preserveEntrySignatures: 'strict',
     plugins: [
       {
         name: 'modules',
+        resolveId: (id) =>
+          includedPackage.test(id) ? fileURLToPath(import.meta.resolve(id)) : null,
         load: (id) => ({
           code: readFileSync(id, 'utf8').replace(/\/\/# sourceMappingURL=\S+$/, ''),
           map: existsSync(`${id}.map`) ? readFileSync(`${id}.map`, 'utf8') : { mappings: '' },
-          // The code runs whole, as in the tests.
-          moduleSideEffects: 'no-treeshake',
+          // Our code runs whole, as in the tests. Of a package, only what it uses is taken.
+          moduleSideEffects: isOwn(id) && 'no-treeshake',
         }),
         transform(text, id) {
           // The headers of copied and generated code may name its source.
-          if (/\/devalue\/|generated/.test(nameOf(id))) return null;
+          if (!isOwn(id) || /\/devalue\/|generated/.test(nameOf(id))) return null;
           const { code, mappings } = compacted(text, `src/${nameOf(id).replace(/\.js$/, '.ts')}`);
           // Rollup takes decoded mappings too, although its types do not say so.
           return {
@@ -88,8 +104,11 @@ export async function joinedModules(from, entries) {
   const chunks = output.filter((each) => each.type === 'chunk');
   /** @type {Map<string, string>} */
   const texts = new Map();
+  // Connect has the Apache License, but no file with its text. This package has it unchanged.
+  const licence = new URL('../node_modules/@opentelemetry/api/LICENSE', import.meta.url);
+  texts.set(`${packagesFolder}LICENSE`, readFileSync(licence, 'utf8'));
   for (const { fileName, code, map } of chunks) {
-    const hasMap = map !== null && map.sources.length > 0;
+    const hasMap = map !== null && map.sources.length > 0 && !fileName.startsWith(packagesFolder);
     const link = hasMap ? `//# sourceMappingURL=${path.posix.basename(fileName)}.map\n` : '';
     texts.set(fileName, withOriginalNames(code) + link);
     if (hasMap) texts.set(`${fileName}.map`, map.toString());

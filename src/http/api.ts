@@ -13,6 +13,7 @@ import type { AddressInfo, Socket } from 'node:net';
 import { formatEndpoint } from '../base/endpoint.ts';
 import type { SocketMode } from '../client/protocol/socket.ts';
 import {
+  catchListenerErrors,
   listenAt,
   openTlsMaterial,
   parseTarget,
@@ -215,7 +216,7 @@ async function openApi<Given>(
     if (shareWithOrigins(sharing, request, response)) return Promise.resolve();
     return routes.handle(request, response, sendContinue);
   };
-  const server = newServer({ limits, tls, routes, connections, handle });
+  const server = newServer({ observer, limits, tls, routes, connections, handle });
   let endpoint = '';
   if (listen !== undefined) {
     await listenAt(server, { endpoint: listen, option: 'http', observer });
@@ -274,6 +275,7 @@ type RequestHandler = (
 ) => Promise<void>;
 
 function newServer(parts: {
+  readonly observer: Observer;
   readonly limits: HttpLimits;
   readonly tls: TlsMaterial | undefined;
   readonly routes: Routes;
@@ -289,6 +291,7 @@ function newServer(parts: {
     noDelay: true,
   };
   const server = tls === undefined ? createServer(options) : createTlsServer(tls, options);
+  catchListenerErrors(server, parts.observer);
   server.on('connection', (socket) => connections.admit(socket));
   server.on('request', (request, response) => {
     connections.noteRequest(request, response);

@@ -35,6 +35,8 @@ export interface Caller {
    * @param key undefined for all keys
    */
   checkService(action: keyof Prefixes, service: string, key: string | undefined): void;
+  /** Whether `checkService` passes for any key. */
+  reachesService(action: keyof Prefixes, service: string): boolean;
   /** Returns if the caller may write some keys. @throws PERMISSION_DENIED */
   checkWriter(): void;
   /**
@@ -50,6 +52,7 @@ export const fullCaller: Caller = {
   access: 'full',
   check() {},
   checkService() {},
+  reachesService: () => true,
   checkWriter() {},
   scopedId: (id) => id,
 };
@@ -71,6 +74,7 @@ export function limitedCaller(
       );
     },
     checkService: (action, _, key) => caller.check(action, key === undefined ? {} : { key }),
+    reachesService: (action) => prefixes[action].length > 0,
     checkWriter() {
       if (prefixes.write.length === 0) throw refusal('the token may write no keys');
     },
@@ -110,8 +114,11 @@ export function signedCaller(claims: Claims, refusal: (problem: string) => Komma
       const has = (keys: TokenKeys): boolean =>
         keys === '*' || (key !== undefined && keys.includes(key));
       if (has(write) || (action === 'read' && has(read))) return;
+      if (!this.reachesService(action, name)) throw refusal(`the token may not ${action} any key`);
       throw refusal(`the token may not ${action} ${keysText(key === undefined ? {} : { key })}`);
     },
+    reachesService: (action, name) =>
+      name === service && (write.length > 0 || (action === 'read' && read.length > 0)),
     scopedId: (id) => digestOf([['signed', sub ?? [write]], id]),
   };
 }

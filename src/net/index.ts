@@ -3,6 +3,7 @@
 // cluster. Other folders import only this file.
 
 export type { TlsFiles } from '../ports/tls-files.ts';
+export { catchListenerErrors, reportHandlerError } from './failing-handlers.ts';
 export {
   type AnswerHeaders,
   errorAnswer,
@@ -19,6 +20,7 @@ export {
 } from './http/preconditions.ts';
 export {
   bodyTooLarge,
+  checkJsonFits,
   closesBeforeBody,
   type HeldBodies,
   type HttpRequest,

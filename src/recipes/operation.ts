@@ -115,7 +115,7 @@ export function optionsCheck(shape: v.ObjectEntries): (options: unknown) => void
 
 function checkOf(schema: v.GenericSchema): (fields: unknown) => void {
   return (fields) => {
-    const [issue] = v.safeParse(schema, fields).issues ?? [];
+    const [issue] = v.safeParse(schema, fields, { abortEarly: true }).issues ?? [];
     if (issue === undefined) return;
     const argument = v.getDotPath(issue) ?? 'options';
     throw new KommanderError(`the argument ${argument} is not valid: ${issue.message}`, {

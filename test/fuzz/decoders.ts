@@ -75,6 +75,7 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'node/api/services/messages/outbox.ts#parseAsync': 'not from bytes: it asks a query',
   'node/api/services/messages/relay.ts#readOutbox': 'not from bytes: it asks a query',
   'node/api/services/calls/service-access.ts#parsedInput': 'not from bytes: it runs a schema',
+  'http/services/validation-budget.ts#parsedWithinBudget': 'not from bytes: it runs a schema',
   'services/commands/schema.ts#parsed': 'not from bytes: it runs a schema of the application',
   'wal/engine/damage.ts#decodeOrThrowCorrupt':
     'only gives an error its type; its callers are fuzzed',

@@ -58,7 +58,10 @@ test('the package has all that its exports and pages lead to, and neither tests 
   );
   // A joined file stands for its folder.
   const compiled = files
-    .filter((file) => file.startsWith('dist/'))
+    .filter(
+      (file) =>
+        file.startsWith('dist/') && !/^dist\/packages\/(?:@connectrpc\/|LICENSE)/.test(file),
+    )
     .map((file) => file.replace(/\.map$/, '').replace(/\/joined[-\d]*\.js$/, ''));
   const sourceOf = (file: string): string =>
     file.includes('/protocol/devalue/')
@@ -194,6 +197,26 @@ test('a node with a service loads few files, the installed protobuf, and not all
   await writeFile(path.join(bare.directory, 'light.mjs'), program);
   const { stdout } = await execute(process.execPath, ['light.mjs'], { cwd: bare.directory });
   assert.equal(stdout, 'true true false\n');
+});
+
+test('a gRPC call needs no installed Connect, and a failed import fails only its caller', async () => {
+  const program = `import { registerHooks } from 'node:module';
+    const { openNode } = await import('kommander');
+    const logger = ({ name, fields }) => name === 'handler-failed' && console.log(fields.error);
+    const node = await openNode({ data: 'probed', logger });
+    registerHooks({ resolve(name, context, next) {
+      if (name.startsWith(process.argv[2])) throw new Error('cannot load ' + name);
+      return next(name, context);
+    } });
+    const url = 'http://' + (await node.overview()).nodes[0].endpoint + '/grpc.health.v1.Health/Check';
+    const request = { method: 'POST', headers: { 'content-type': 'application/json' }, body: '{}' };
+    console.log(await fetch(url, request).then(({ status }) => status, () => 'no answer'));
+    await node.close();`;
+  await writeFile(path.join(bare.directory, 'probed.mjs'), program);
+  const without = async (name: string): Promise<string> =>
+    (await execute(process.execPath, ['probed.mjs', name], { cwd: bare.directory })).stdout;
+  assert.equal(await without('@connectrpc/'), '200\n');
+  assert.match(await without('@bufbuild/'), /cannot load @bufbuild\/protobuf.*no answer/s);
 });
 
 test('the HTTP port parses the input of callers with the installed devalue', async () => {

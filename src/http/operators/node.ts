@@ -18,6 +18,7 @@ import { jsonBytesMax, membersBytesMax } from '../limits.ts';
 import { parseForward } from '../parameters.ts';
 import { beginBackup } from './backup-stream.ts';
 import type { StepsJson } from './json/members.ts';
+import { firstIssue } from './options.ts';
 import { type Members, surveyMembers } from './partition-survey.ts';
 
 const transferSchema = v.strictObject({ to: v.pipe(v.string(), v.minLength(1), v.maxLength(64)) });
@@ -72,7 +73,11 @@ const wantedSchema = v.strictObject({
 /** The node checks the roles, the node ids and the partitions. */
 export async function setMembers(served: Served, context: RouteContext): Promise<HttpAnswer> {
   parseQuery(context.query, []);
-  const parsed = v.safeParse(wantedSchema, jsonOf(await context.readBody(membersBytesMax)));
+  const parsed = v.safeParse(
+    wantedSchema,
+    jsonOf(await context.readBody(membersBytesMax)),
+    firstIssue,
+  );
   if (!parsed.success) {
     const form =
       '{"members": {"<node id>": "voter|learner|none|removed"}}, or list all nodes that stay: {"members": ["a", {"node": "b", "role": "learner"}]}; with "partitions": [1, 2], "plan": true and "timeoutMs": 1000 if you want';

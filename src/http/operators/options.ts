@@ -13,6 +13,9 @@ export const someNumber: Field<number> = v.exactOptional(v.number('a number'));
 export const someFlag: Field<boolean> = v.exactOptional(v.boolean('true or false'));
 export const someText: Field<string> = v.exactOptional(v.string('a string'));
 
+/** For `safeParse`: the issues of all items of a long list could fill the heap. */
+export const firstIssue = { abortEarly: true } as const;
+
 /**
  * The fields of the body, which may be empty, and the signal of the request.
  * @throws INVALID_ARGUMENT
@@ -26,7 +29,11 @@ export async function optionsOf<Fields extends v.ObjectEntries>(
   const body = await context.readBody(bytesMax);
   const given = body.byteLength === 0 ? {} : jsonOf(body);
   // The schema would accept an empty list as an object.
-  const parsed = v.safeParse(v.strictObject(fields), Array.isArray(given) ? undefined : given);
+  const parsed = v.safeParse(
+    v.strictObject(fields),
+    Array.isArray(given) ? undefined : given,
+    firstIssue,
+  );
   if (parsed.success) return { ...parsed.output, signal: context.signal };
   const [{ type, path, message }] = parsed.issues;
   throw invalidArgument(

@@ -10,7 +10,6 @@ import { CallTime } from '../../node/api/services/calls/call-time.ts';
 import {
   type Method,
   methodsOf,
-  parsedInput,
   type ServiceAccess,
   validKey,
 } from '../../node/api/services/calls/service-access.ts';
@@ -22,6 +21,7 @@ import type { Served } from '../group.ts';
 import { writeTimeoutMs } from '../idempotency.ts';
 import { Leaders } from '../leaders.ts';
 import type { FirstBeats } from './first-beats.ts';
+import { parsedWithinBudget } from './validation-budget.ts';
 
 /** A service of the node. */
 export interface ServedService {
@@ -57,6 +57,13 @@ export interface AuthorizedCall {
   readonly input: unknown;
   /** Empty if the command or query has none. */
   readonly key: string;
+}
+
+interface NamedCall {
+  readonly name: string;
+  readonly rawInput: unknown;
+  /** Whether an error has the schema's issues. Those of a whole batch could fill the heap. */
+  readonly keepsIssues?: boolean;
 }
 
 export function serveServices(served: Served, firstBeats: FirstBeats): ServedServices {
@@ -99,12 +106,12 @@ export function methodNamed(service: ServedService, name: string): Method {
 /**
  * It returns a promise only if the schema or the hook does.
  *
- * @throws ROUTE_NOT_FOUND, INVALID_ARGUMENT, PERMISSION_DENIED, WAIT_TIMEOUT
+ * @throws ROUTE_NOT_FOUND, INVALID_ARGUMENT, PERMISSION_DENIED, WAIT_TIMEOUT, QUEUE_FULL
  */
 export function authorizeCall(
   service: ServedService,
   caller: Caller,
-  { name, rawInput }: { readonly name: string; readonly rawInput: unknown },
+  { name, rawInput, keepsIssues }: NamedCall,
 ): AuthorizedCall | Promise<AuthorizedCall> {
   const method = methodNamed(service, name);
   if (caller.access !== 'full' && needsFullAccess(method)) {
@@ -112,6 +119,10 @@ export function authorizeCall(
     const details = { reason: 'keys-only' };
     throw new KommanderError(message, { code: 'PERMISSION_DENIED', details });
   }
+  // The key is known only after the schema has run, but many refusals do not depend on it.
+  const action = method.kind === 'commands' ? 'write' : 'read';
+  if (method.operation.options?.key === undefined || !caller.reachesService(action, service.name))
+    caller.checkService(action, service.name, undefined);
   // Without a schema nothing would check an input, so an input is refused. Null is accepted,
   // because other languages send it for no input.
   if (method.operation.options?.input === undefined && rawInput !== undefined) {
@@ -126,9 +137,18 @@ export function authorizeCall(
     const authorized = { service, caller, method: callerMethod, rawInput, input, key };
     return checkAuthorized(authorized)?.then(() => authorized) ?? authorized;
   };
-  const parsing = parsedInput(method.operation, rawInput);
+  const refuse = (error: unknown): never => {
+    if (!keepsIssues && error instanceof Error) Reflect.set(Object(error.cause), 'issues', []);
+    throw error;
+  };
+  let parsing: Parsed | Promise<Parsed>;
+  try {
+    parsing = parsedWithinBudget(method.operation, rawInput);
+  } catch (error) {
+    return refuse(error);
+  }
   return isThenable(parsing)
-    ? timeOf(service).waitForSchema(parsing).then(authorizeParsed)
+    ? timeOf(service).waitForSchema(parsing).then(authorizeParsed, refuse)
     : authorizeParsed(parsing);
 }
 

@@ -5,19 +5,25 @@ import { parse } from 'devalue';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { errorFields, type HttpErrorBody } from '../../base/http-errors.ts';
 import { unpackInput } from '../../client/protocol/values.ts';
+import { checkJsonFits } from '../../net/index.ts';
 import { writeParsed } from '../../node/api/services/calls/commands.ts';
 import { askQuery } from '../../node/api/services/calls/queries.ts';
 import { orInvalidInput } from '../../node/api/services/calls/service-access.ts';
 import type { WorkOptions, WriteOptions } from '../../node/shared/api/calls.ts';
 import type { RoutedCommit } from '../../node/shared/api/routing.ts';
+import { ownHeapLimit } from '../../ports/process-limits.ts';
 import { Failure } from '../../services/commands/outcome.ts';
 import { reasonOf } from '../../services/commands/thrown.ts';
 import { scopedOptions, writeTimeoutMs } from '../idempotency.ts';
 import { type AuthorizedCall, checkAuthorized } from './access.ts';
 
-/** Decodes a string that `packValue` has made. @throws INVALID_ARGUMENT */
+/** A part that an input uses repeatedly is copied each time when the call is encoded. */
+const inputValuesMax = ownHeapLimit() / 128;
+
+/** Decodes a string that `packValue` has made. @throws INVALID_ARGUMENT, BODY_TOO_LARGE */
 export function decodeInput(text: string): unknown {
-  return orInvalidInput(unpackInput, text, parse);
+  checkJsonFits(text);
+  return orInvalidInput(unpackInput, text, parse, inputValuesMax);
 }
 
 /** @returns the commit, whose result may be a `Failure` @throws as `replicate` */

@@ -337,7 +337,7 @@ export async function livePlainly(state: ServedStreams, context: HttpContext): P
   const { input = '' } = parseQuery(query, ['input']);
   const authorized = await authorizeJsonInput(
     parseJsonInput(Buffer.from(input), 'input'),
-    (rawInput) => authorizeQuery(service, caller, { name, rawInput }),
+    (rawInput) => authorizeQuery(service, caller, { name, rawInput, keepsIssues: true }),
   );
   if (context.method === 'HEAD') return { status: 200, body: '' };
   const stream = new Stream(state, context);

@@ -10,6 +10,7 @@ import { ByteWriter, MalformedBytesError, utf8Text } from '../../base/bytes.ts';
 import { invalidArgument, isKommanderError, KommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
 import type { Clock } from '../../ports/clock.ts';
+import { ownHeapLimit } from '../../ports/process-limits.ts';
 
 /** CANCEL of RFC 9113, section 7. The command line need not load `node:http2` for it. */
 const http2CancelCode = 0x8;
@@ -137,15 +138,38 @@ export async function streamedBody(
 
 /**
  * The value that a body has as JSON; undefined when it is not JSON.
- * @throws INVALID_ARGUMENT as `jsonTextIn`
+ * @throws INVALID_ARGUMENT as `jsonTextIn`; BODY_TOO_LARGE as `checkJsonFits`
  */
 export function jsonOf(body: Uint8Array): unknown {
+  checkJsonFits(body);
   try {
     return JSON.parse(jsonTextIn(body));
   } catch (error) {
     if (error instanceof SyntaxError) return undefined;
     throw error;
   }
+}
+
+/** An empty object takes 64 bytes of the heap, of which one body may have a quarter. */
+const containersMax = Math.floor(ownHeapLimit() / 256);
+
+/** @throws BODY_TOO_LARGE the objects and lists of this JSON might fill the heap */
+export function checkJsonFits(json: Uint8Array | string): void {
+  if (json.length <= containersMax) return;
+  let count = 0;
+  let isInString = false;
+  for (let at = 0; at < json.length; at++) {
+    const character = typeof json === 'string' ? json[at] : String.fromCharCode(json[at] ?? 0);
+    if (character === '"') isInString = !isInString;
+    else if (character === '\n') isInString = false;
+    else if (character === '\\') at += 1;
+    else if (!isInString && (character === '{' || character === '[')) count += 1;
+  }
+  if (count <= containersMax) return;
+  throw new KommanderError(
+    `the body has more than ${containersMax} objects and lists, too many for this node's heap; the call had no effect. Send fewer at a time`,
+    { code: 'BODY_TOO_LARGE', details: { bytesMax: containersMax } },
+  );
 }
 
 /**

@@ -51,7 +51,10 @@ export function ownerNames(
     const [, text] = /^(?:DNS|URI):(.+)$/.exec(name) ?? [];
     return text === undefined ? [] : [text.slice(0, 256)];
   });
-  return names.length > 0 ? names.slice(0, shownNamesMax) : [certificate.subject.slice(0, 256)];
+  // Some versions of Node.js give undefined for an empty subject.
+  return names.length > 0
+    ? names.slice(0, shownNamesMax)
+    : [(certificate.subject ?? '').slice(0, 256)];
 }
 
 /**

@@ -2,7 +2,12 @@
 // arrives. The RPC library is a third of all that a node would load at its start, and many nodes
 // never get such a call.
 
-import type { HttpRequest, HttpResponse } from '../../net/index.ts';
+import {
+  type HttpRequest,
+  type HttpResponse,
+  hangUp,
+  reportHandlerError,
+} from '../../net/index.ts';
 import type { ClientCalls, ClientCallsContext, ClientCallsOptions } from './client-calls.ts';
 
 /** The path of every gRPC, gRPC-web and Connect call: the full name of a service, and a method. */
@@ -36,9 +41,14 @@ export function loadedCalls(context: ClientCallsContext, options: ClientCallsOpt
         isGone = true;
       });
       loading ??= load();
-      void loading.then(() => {
-        if (!isGone) handle(request, response, other);
-      });
+      loading
+        .then(() => {
+          if (!isGone) handle(request, response, other);
+        })
+        .catch((error: unknown) => {
+          reportHandlerError(context.observer, error);
+          hangUp(request);
+        });
     } else if (!calls.tryHandle(request, response)) {
       other();
     }
@@ -47,7 +57,7 @@ export function loadedCalls(context: ClientCallsContext, options: ClientCallsOpt
   return {
     handle,
     async whenAnswered() {
-      await loading;
+      await Promise.allSettled([loading]);
       await calls?.whenAnswered();
     },
   };

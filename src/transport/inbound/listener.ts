@@ -3,6 +3,7 @@
 // accepted per second (accept-limiter.ts), short timeouts, and the oldest are closed first when the
 // limit is reached. network-server.ts handles the requests.
 
+import type { EventEmitter } from 'node:events';
 import type { Server as HttpServer } from 'node:http';
 import { createServer as createHttp2Server, type Http2Server, type Http2Session } from 'node:http2';
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net';
@@ -13,7 +14,7 @@ import {
 } from 'node:tls';
 import { formatEndpoint } from '../../base/endpoint.ts';
 import { KommanderError } from '../../base/errors.ts';
-import { listenAt, type TlsMaterial } from '../../net/index.ts';
+import { catchListenerErrors, listenAt, type TlsMaterial } from '../../net/index.ts';
 import type { Endpoint } from '../../ports/transport.ts';
 import { setDeadline } from '../protocol/deadline.ts';
 import type { Link } from '../shared/link.ts';
@@ -69,6 +70,12 @@ export function openListener(node: NetworkNode): Listener {
   http1.emit('listening');
   const { tls } = node.security;
   const encrypted = tls && openTlsServer(node, tls, { http1, http2 });
+  const guard = (emitter: EventEmitter): void =>
+    catchListenerErrors(emitter, node.context.observer);
+  for (const each of [http1, http2, encrypted]) if (each !== undefined) guard(each);
+  // A handshake goes on in the listeners of its stream or socket.
+  http2.on('stream', guard);
+  http1.on('connection', guard);
   const connections = new Connections(node, (socket) => {
     if (encrypted === undefined) sniff(node, socket, { http1, http2 });
     else encrypted.emit('connection', socket);

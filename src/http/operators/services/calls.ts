@@ -19,6 +19,7 @@ import type { HttpContext, Served } from '../../group.ts';
 import { idempotentWriteOptions } from '../../idempotency.ts';
 import { answerText } from '../../services/admitted-call.ts';
 import { parseJsonInput, plainJson } from '../../services/plain.ts';
+import { isWide, parsedWithinBudget } from '../../services/validation-budget.ts';
 import { optionsOf, someNumber, someText } from '../options.ts';
 import { runOperatorQuery, serviceFor } from './lookup.ts';
 
@@ -56,6 +57,9 @@ export async function callOperation(served: Served, context: HttpContext): Promi
   }
   const call = (served.node.service(machine as never) as Handle)[name] as Handle[string];
   const given = parseJsonInput(utf8Bytes(input));
+  const operation = commands.get(name) ?? queries.get(name);
+  // The handle runs the schema without a bound, as for the application's own calls.
+  if (operation !== undefined && isWide(given)) await parsedWithinBudget(operation, given);
   if (queries.has(name)) return answerOf({ result: await call(given, { signal }) });
   const json = await call(given, idempotentWriteOptions(request, served)).then(
     (result): CallJson => ({ result }),
