@@ -10,10 +10,10 @@ import type { Observer } from '../ports/observer.ts';
  * emitter itself or, if that is a server, the sockets, streams and requests of the event.
  */
 export function catchListenerErrors(emitter: EventEmitter, observer: Observer): void {
-  const { emit } = emitter;
+  const emit = emitter.emit.bind(emitter);
   emitter.emit = (...event) => {
     try {
-      return emit.apply(emitter, event);
+      return emit(...event);
     } catch (error) {
       reportHandlerError(observer, error);
       for (const each of [emitter, ...event] as ({ destroy?(): void } | undefined)[])

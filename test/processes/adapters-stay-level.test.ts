@@ -52,7 +52,7 @@ interface Driven {
   /** One poll, request or write. */
   step(count: number): Promise<void>;
   /** Cuts the connections, or reopens the files. */
-  interrupt?(): unknown;
+  interrupt?(this: void): unknown;
   /** Items that it frees only from time to time. */
   readonly lazyItems?: number;
   close(): Promise<void>;

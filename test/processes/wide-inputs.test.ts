@@ -52,7 +52,10 @@ test('a server with a heap of 128 MiB', async (t) => {
   child.stderr.on('data', (text) => (log = `${log}${text}`.slice(-3_000)));
   const exited = once(child, 'exit');
   await using _ = {
-    [Symbol.asyncDispose]: async () => void (await Promise.all([child.kill('SIGKILL'), exited])),
+    async [Symbol.asyncDispose]() {
+      child.kill('SIGKILL');
+      await exited;
+    },
   };
   async function send(path: string, body: string, method = 'POST'): Promise<string> {
     const headers = { 'content-type': 'application/json' };
@@ -80,7 +83,8 @@ test('a server with a heap of 128 MiB', async (t) => {
     ]) {
       const answer = await call(name, input);
       assert.match(answer, /^200/, `${name}: ${answer}`);
-      assert.deepEqual(unpackValue(JSON.parse(answer.slice(4)).result), input, name);
+      const { result } = JSON.parse(answer.slice(4)) as { result: string };
+      assert.deepEqual(unpackValue(result), input, name);
     }
     const dates = JSON.stringify(many(2_000, (at) => new Date(at)));
     assert.equal(await send('/v1/services/shop/dates', dates), `200 ${dates}\n`);

@@ -30,7 +30,7 @@ export async function retained(): Promise<Retained> {
       returnByValue: true,
     });
     if (exceptionDetails !== undefined) throw new Error(exceptionDetails.exception?.description);
-    return result.value;
+    return result.value as Retained;
   } finally {
     session.disconnect();
   }
