@@ -64,12 +64,16 @@ function buildLines(subject: string, needs: RestoreResult['builds'] = []): strin
 
 /** @param memberCount of the new cluster */
 export function recoveryPointText(
-  { time, versions, builds }: RestoreResult,
+  { time, versions, builds, neededIndexes = [] }: RestoreResult,
   memberCount: number,
 ): string {
   const at = time.toISOString();
   return linesText([
     `chose the recovery point of ${at}${memberCount > 1 ? '; all members need this one' : ''}`,
+    ...neededIndexes.map(
+      ({ partitionId, index }) =>
+        `the program's state of partition ${partitionId} must reach entry ${index}`,
+    ),
     ...versions.map(({ machine, oldest, newest }) => {
       const needed = oldest === newest ? `version ${oldest}` : `versions ${oldest} to ${newest}`;
       return `the first start needs ${needed} of ${machine}`;

@@ -4,11 +4,12 @@
 import { invalidOption } from '../../base/errors.ts';
 import { machineField } from '../../cluster/partition-map.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
-import { checkAttempt } from '../../node/shared/formats/gaps.ts';
+import { checkAttempt, originalIndex } from '../../node/shared/formats/gaps.ts';
 import { checkMembers } from '../../node/shared/options.ts';
 import type { BackupAccess, BackupLocation } from '../../ports/backup-store.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import type { Wal } from '../../ports/wal.ts';
+import type { PartitionId, Wal } from '../../ports/wal.ts';
+import type { LogIndex } from '../../raft/types.ts';
 import { openCheckedSingleBackup } from './directory.ts';
 import { fillStore } from './first-member-store.ts';
 import { buildsFrom, type NeededBuilds } from './needed-builds.ts';
@@ -69,6 +70,14 @@ export interface RestoreResult {
   readonly versions: readonly NeededVersions[];
   /** The builds of frozen services that the image must carry; absent if there are none. */
   readonly builds?: readonly NeededBuilds[];
+  /**
+   * For each log without a state machine that lacks its first entries: the index that the
+   * program's saved state must have reached. Absent if there are none.
+   */
+  readonly neededIndexes?: readonly {
+    readonly partitionId: PartitionId;
+    readonly index: LogIndex;
+  }[];
   /** The names that the nodes need in their option `machines`; absent if there are none. */
   readonly machines?: readonly string[];
 }
@@ -116,14 +125,30 @@ export async function restoreObserved(
     const versions = versionTracker.versions();
     const builds = buildsFrom(source.map, versionTracker.oldestStates());
     const cut = { time: new Date(timeMs), versions, ...(builds.length > 0 && { builds }) };
-    return { clusterId, partitions, ...cut, ...(machines.length > 0 && { machines }) };
+    const neededIndexes = source.copies
+      .slice(1)
+      .flatMap(({ partitionId, state, gaps, baseIndex }) => {
+        const index = state === undefined ? originalIndex(gaps, baseIndex) : 0;
+        return index > 0 ? { partitionId, index } : [];
+      });
+    return {
+      clusterId,
+      partitions,
+      ...cut,
+      ...(neededIndexes.length > 0 && { neededIndexes }),
+      ...(machines.length > 0 && { machines }),
+    };
   };
   if (directory !== undefined && from === undefined && at === undefined)
     return fill(await openCheckedSingleBackup(directory, onProgress));
   if (directory !== undefined && from !== undefined)
     throw invalidOption('directory', 'is given and from too: leave one of them out');
   const { keptAlive, openSource } = await import('./open-backup.ts');
+  const { withEarlierEntries } = await import('./earlier-entries.ts');
   const { members: _, ...access } = others;
   const backupSource = { ...access, from: from ?? directory ?? '', at };
-  return keptAlive(async () => fill(await openSource(backupSource, onProgress)));
+  return keptAlive(async () => {
+    const { source, timeMs, history } = await openSource(backupSource, onProgress);
+    return fill({ source: history ? await withEarlierEntries(source, history) : source, timeMs });
+  });
 }
