@@ -3,6 +3,7 @@
 
 import { onRejection } from '../../base/thenables.ts';
 import type { Observer } from '../../ports/observer.ts';
+import type { CommittedEntry } from '../../ports/state-machine.ts';
 import type { NodeEvents } from './api/node.ts';
 import { badArgument } from './bad-argument.ts';
 
@@ -36,6 +37,8 @@ export interface EventHub {
    * long log. A program that removes it after the replay still needs the entries at its next start.
    */
   readonly hasHadRestoreListener: boolean;
+  /** Called when a listener has failed at an entry. */
+  onEntryFailed?: (entry: Pick<CommittedEntry, 'partitionId' | 'index'>) => void;
   emit<Name extends keyof NodeEvents>(name: Name, event: NodeEvents[Name]): void;
 }
 
@@ -67,6 +70,7 @@ export function eventHub(observe: Observer, hasHadRestoreListener = false): Even
     emit(name, event) {
       const report = (error: unknown): void => {
         observe({ level: 'error', name: 'listener-failed', fields: { event: name, error } });
+        if ('entry' in event) hub.onEntryFailed?.(event.entry);
       };
       for (const listener of listeners.get(name) ?? []) {
         try {

@@ -38,6 +38,8 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
     onBug: (bug) => channel.tell('applyBug', bug),
     onIncident: (incident) => channel.tell('incident', incident),
   });
+  events.onEntryFailed = ({ partitionId, index }) =>
+    channel.tell('entryFailed', partitionId, index);
   settings.storeHome.onTrouble = (...given) => channel.tell('storeTrouble', ...given);
   // Holds what must end together with the node, such as its HTTP port.
   const lifecycle = new Life(close);

@@ -46,6 +46,7 @@ type Early =
   | 'registryFailure'
   | 'stats'
   | 'applyBug'
+  | 'entryFailed'
   | 'incident'
   | 'storeTrouble';
 
@@ -95,8 +96,9 @@ async function open(): Promise<Picture> {
       for (const name of options.eventNames) notices.listen(built, name, true);
       standIns.attach(built);
       built.lifecycle.attach({ stop: () => channel.tell('stopped') });
-      channel.serve<'applyBug' | 'incident' | 'storeTrouble'>({
+      channel.serve<'applyBug' | 'entryFailed' | 'incident' | 'storeTrouble'>({
         incident: (incident) => noteIncident(built.api, incident),
+        entryFailed: (partitionId, index) => built.events.onEntryFailed?.({ partitionId, index }),
         applyBug: (bug) => noteBug(built.api, bug),
         storeTrouble: (...given) => built.settings.storeHome.onTrouble?.(...given),
       });

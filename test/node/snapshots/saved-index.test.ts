@@ -3,10 +3,19 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type CommittedEntry, type NodeOptions, openNode } from '../../../src/index.ts';
+import { recordName } from '../../../src/backup/format.ts';
+import {
+  type CommittedEntry,
+  type NodeOptions,
+  openNode,
+  restoreBackup,
+} from '../../../src/index.ts';
 import { missedPartitionsMax } from '../../../src/node/replica/snapshots/missed-entries.ts';
+import { systemClock } from '../../../src/time/system-clock.ts';
 import { backedUp, restoreInto } from '../../support/backups.ts';
 import { membersOf, through } from '../../support/changing-cluster.ts';
+import { settingsFor } from '../../support/continuous-backups.ts';
+import { memoryStore } from '../../support/memory-store.ts';
 import { type NodeCluster, nodeCluster } from '../../support/node-cluster.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
@@ -318,4 +327,95 @@ test('a node in a worker thread asks the program too (slow)', async (t) => {
   await using node = await openNode({ ...settings, ...second.options });
   await node.waitForReady();
   assert.deepEqual(second.state, first.state);
+});
+
+/** Options whose listener throws at the entries of the type `bad`. */
+function throwing({ options, listeners }: ReturnType<typeof program>): Partial<NodeOptions> {
+  const take = ({ entry }: { entry: CommittedEntry }): void => {
+    if (entry.type === 'bad') throw new Error('the database is locked');
+    listeners.entryRestored({ entry });
+  };
+  return { ...options, listeners: { entryRestored: take, entryReplicated: take } };
+}
+
+const evidenceOf = async (cluster: NodeCluster): Promise<string> =>
+  (await findings(cluster, 'entries-missed')).flatMap(({ evidence }) => evidence).join();
+
+test('the first entry at which a listener throws is reported until a state gets it (slow)', async () => {
+  await using cluster = logOnly();
+  const first = program();
+  const node = await cluster.open('a', throwing(first));
+  // Nothing becomes durable once the program has an index that hides the gap.
+  node.on('entryReplicated', () => first.state.length > 1 && cluster.seat('a').disk.hold());
+  const batch = ['put', 'bad', 'put', 'bad', 'put'].map((type) => ({ type, data: 'x' }));
+  const { index } = await cluster.drive(node.replicate(1, batch));
+  assert.deepEqual(first.state, [index - 4, index - 2, index]);
+  await resume(cluster, 'a', first.state);
+  assert.equal(await evidenceOf(cluster), `the first is entry ${index - 3} of partition 1`);
+  const whole = await resume(cluster, 'a', first.state.slice(0, 1));
+  assert.equal((await resume(cluster, 'a', whole)).length, 5);
+  assert.equal(await evidenceOf(cluster), '');
+});
+
+test('the state of another node ends the finding about a listener (slow)', async () => {
+  await using cluster = logOnly();
+  const [first, second] = [program(), program()];
+  await cluster.open('a', first.options);
+  await resume(cluster, 'b', [], { ...throwing(second), joinAs: 'learner' });
+  await cluster.drive(cluster.node('b').replicate(1, 'bad', 'x'));
+  assert.notEqual(await evidenceOf(cluster), '');
+  await cluster.close('b');
+  await write(cluster);
+  await resume(cluster, 'b', first.state, { joinAs: 'learner' });
+  assert.equal(await evidenceOf(cluster), '');
+});
+
+test('a listener that throws beside a worker thread is reported too (slow)', async (t) => {
+  const settings = { data: temporaryDirectory(t), worker: true, proposalTimeoutMs: 120_000 };
+  await using node = await openNode({ ...settings, logger() {}, ...throwing(program()) });
+  await node.replicate(1, 'bad', 'x');
+  assert.ok((await node.explain()).findings.some(({ cause }) => cause === 'entries-missed'));
+});
+
+test('entries of partition 0 are reported until the program names a later checkpoint (slow)', async () => {
+  await using cluster = logOnly();
+  const node = await cluster.open('a', program().options);
+  await write(cluster);
+  assert.equal(await evidenceOf(cluster), '');
+  const { index } = await cluster.drive(node.replicate(0, 'put', 'x'));
+  const { index: checkpointIndex } = await cluster.drive(node.checkpoint(0));
+  await cluster.run(300);
+  for (const answer of [Number.NaN, index, checkpointIndex]) {
+    assert.equal(await evidenceOf(cluster), `the first is entry ${index} of partition 0`);
+    await resume(cluster, 'a', [], { savedIndex: (id) => (id === 0 ? answer : 0) });
+  }
+  assert.equal(await evidenceOf(cluster), '');
+});
+
+test('a restore has all entries that the backup keeps, and tells where they begin (slow)', async () => {
+  const store = memoryStore();
+  await using cluster = logOnly(settingsFor(store, { keep: 20_000 }));
+  const first = program();
+  await cluster.open('a', first.options);
+  first.saved = first.state;
+  for (let count = 0; count < 12; count++) {
+    await write(cluster);
+    await cluster.run(1_000);
+    await checkpoint(cluster);
+  }
+  /** @returns how many commands the state needed */
+  const restoreWithout = async (lostName: string): Promise<number> => {
+    await using fresh = nodeCluster({ nodes: 1, machine: undefined });
+    const from = memoryStore(undefined, new Map(store.objects));
+    from.objects.delete(lostName);
+    const { disk, endpoint } = fresh.seat('a');
+    const member = { wal: disk.attach(systemClock), nodeId: 'a', members: { a: endpoint } };
+    const neededIndex = (await restoreBackup({ from, ...member })).neededIndexes?.[0]?.index ?? 0;
+    const count = neededIndex && first.state.findIndex((index) => index >= neededIndex) + 1;
+    assert.deepEqual(await resume(fresh, 'a', first.state.slice(0, count)), first.state);
+    return count;
+  };
+  assert.equal(await restoreWithout(''), 0);
+  const count = await restoreWithout(recordName(4));
+  assert.ok(count > 0 && count < 60, `${count}`);
 });

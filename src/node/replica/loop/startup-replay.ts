@@ -24,8 +24,9 @@ import { isAtVersion, routedVersion } from '../range-versions.ts';
 import { isCrowded, spaceHere } from '../replicas.ts';
 import { adoptCheaperLog } from '../snapshots/cheaper-log.ts';
 import { restoreBase } from '../snapshots/restoring.ts';
-import { openSavedState, tellsSavedIndex } from '../snapshots/saved-index.ts';
+import { openSavedState, savedIndexOf, tellsSavedIndex } from '../snapshots/saved-index.ts';
 import { openSnapshots } from '../snapshots/stored.ts';
+import { forgetUntaken } from '../snapshots/untaken-entries.ts';
 import type { Replicas } from '../state/context.ts';
 import { isLocked, type Partition } from '../state/partition.ts';
 import { isSwitching } from '../state/services/steps.ts';
@@ -129,6 +130,12 @@ async function beginRestore(replicas: Replicas, [partition, descriptor]: FirstBa
   if (!isSeeded) await restoreBase(replicas, partition, partition.storage.durableBase);
   // Accounts for the entries that are kept below the base for followers that were down.
   adoptCheaperLog(replicas, partition);
+  if (partition.id === 0 && replicas.checkpoints.untakenIndexes.has(0)) {
+    // Programs need not expect this question.
+    await pauseApplying(replicas, partition, 'openingStore', async () =>
+      forgetUntaken(replicas, partition, await savedIndexOf(replicas, partition).catch(() => 0)),
+    );
+  }
   if (!tellsSavedIndex(replicas, partition)) return;
   await pauseApplying(replicas, partition, 'openingStore', async () => {
     await openSavedState(replicas, partition);

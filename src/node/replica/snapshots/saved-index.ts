@@ -18,6 +18,7 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { noteMachineAt } from '../units/queue.ts';
 import { forgetMissedEntries } from './missed-entries.ts';
+import { forgetUntaken } from './untaken-entries.ts';
 
 export function tellsSavedIndex({ settings }: Replicas, { machine }: Partition): boolean {
   return settings.savedIndex !== undefined && machine === undefined;
@@ -53,6 +54,7 @@ export async function openSavedState(replicas: Replicas, partition: Partition): 
   noteMachineAt(partition, savedIndex);
   if (lacksEntry(partition, compactedIndex)) throw stateMissing(partition, compactedIndex);
   forgetMissedEntries(replicas, partition, savedIndex);
+  forgetUntaken(replicas, partition, savedIndex);
   if (savedIndex <= originalIndex(gaps, commitIndex)) return;
   // A state may be ahead of this node's log, but not of the cluster's. The read fails only if the
   // replica ends, and nothing is left to check then.
@@ -98,7 +100,7 @@ function stateMissing({ id, gaps, applyState }: Partition, baseIndex: LogIndex):
   const { machineIndex } = applyState;
   const neededIndex = originalIndex(gaps, baseIndex);
   return new KommanderError(
-    `the program's state of partition ${id} ends at entry ${machineIndex}, but the log begins after entry ${neededIndex}. Stop this node, copy a state that was saved at entry ${neededIndex} or later from another node or a backup, and start it again with the same data directory`,
+    `the program's state of partition ${id} ends at entry ${machineIndex}, but the log begins after entry ${neededIndex}. Stop this node, copy a state that was saved at entry ${neededIndex} or later from another node or a backup, and start it again with the same data directory. If no node has saved that far, first write an entry to this partition through another node`,
     {
       code: 'ENTRIES_COMPACTED',
       details: { partitionId: id, fromIndex: machineIndex + 1, firstIndex: neededIndex + 1 },

@@ -77,6 +77,8 @@ export interface CheckpointSchedule {
   readonly retainingEntries: Set<Partition>;
   /** The last entry that each log without a state machine has skipped (`missed-entries.ts`). */
   readonly missedIndexes: Map<PartitionId, LogIndex>;
+  /** The first entry that the program's saved state may lack (`untaken-entries.ts`). */
+  readonly untakenIndexes: Map<PartitionId, LogIndex>;
 }
 
 export interface NodeSnapshots {
@@ -114,5 +116,6 @@ export function newCheckpointSchedule(): CheckpointSchedule {
     withReceivers: new Set(),
     retainingEntries: new Set(),
     missedIndexes: new Map(),
+    untakenIndexes: new Map(),
   };
 }

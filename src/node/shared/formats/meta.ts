@@ -51,6 +51,8 @@ export const metaKeys = {
   savedIndex: 'saved-index',
   /** With a partition's id after it: the last entry that its log has skipped, or 0. */
   missedEntries: 'missed-entries-',
+  /** With a partition's id after it: the first entry that the saved state may lack, or 0. */
+  untakenEntry: 'untaken-entry-',
   /** The sets of machines that the cluster has run (`replica/loop/images.ts`). */
   images: 'images',
   /** How old the entries of the session tables are (`sessions/ages.ts`). */

@@ -200,12 +200,14 @@ export function logListeners(
   const { host, logs } = nodeProcess;
   const onEntry = ({ entry }: { readonly entry: CommittedEntry }): void => {
     const log = logs.get(entry.partitionId);
-    if (log === undefined || nodeProcess.clock.isDead) return;
+    if (nodeProcess.clock.isDead) return;
+    const listener = listeners?.[entry.restored ? 'entryRestored' : 'entryReplicated'];
+    if (log === undefined) return listener?.({ entry });
     if (entry.restored) world.coverage.restoredEntries += 1;
     try {
       log.checkDelivered(entry, world.nextLogicalTime++);
       world.activeModel?.onDelivered(entry);
-      listeners?.[entry.restored ? 'entryRestored' : 'entryReplicated']?.({ entry });
+      listener?.({ entry });
     } catch (error) {
       // The node would treat a thrown violation as a failure of the listener.
       if (!(error instanceof ViolationError)) throw error;
