@@ -7,6 +7,7 @@ import {
   identitiesOf,
   identityOf,
   isPlainIndex,
+  keyOf,
   misplacementBy,
   type SchemaObject,
   type SchemaObjects,
@@ -66,8 +67,8 @@ export function misfitsOf(schemas: Sides<string>, { code, isRunning }: SchemaUse
 }
 
 /**
- * The changes after which some statements of the running code may fail, but which are too common,
- * and too often harmless, to be refused. Each completes "fails if it".
+ * The changes after which a statement of the running code fails or not, depending on its values.
+ * Each completes "fails if it".
  */
 export function risksOf(schemas: Sides<string>): string[] {
   return withSides(schemas, (sides) => {
@@ -81,10 +82,22 @@ export function risksOf(schemas: Sides<string>): string[] {
       (it) => isPlainIndex(it) && !kept.has(identityOf(it)),
     );
     return [
+      ...columnRisksIn(sides),
       ...additionsIn(sides)
         .filter(canFail)
         .map(({ title }) => `violates ${title}`),
       ...dropped.map(({ title }) => `names ${title}`),
+    ];
+  });
+}
+
+function columnRisksIn({ expected, present }: Sides): string[] {
+  return [...expected.columns].flatMap(([name, was]) => {
+    const is = present.columns.get(name);
+    if (is === undefined || !isWritable(was) || !isWritable(is)) return [];
+    return [
+      ...(is.refusesNull && !was.refusesNull ? [`leaves NULL in ${name}`] : []),
+      ...(is.filling === null && was.filling !== null ? [`relies on the default of ${name}`] : []),
     ];
   });
 }
@@ -113,6 +126,7 @@ function removalsIn({ expected, present }: Sides): Misfit[] {
     if (!present.tables.has(table)) gone.set(table, isOfView ? 'view' : 'table');
     else if (!present.columns.has(name)) gone.set(name, 'column');
   return Array.from(gone, ([subject, kind]) => ({
+    key: `removed ${subject}`,
     subject,
     problem: `it needs the ${kind} ${subject}, which the cluster's tables would lack`,
   }));
@@ -131,10 +145,10 @@ function lackOf({ expected, present }: Sides, code: string): Misfit[] {
     if (!['index', 'unique', 'trigger'].includes(kind) || present.objects.has(key)) return [];
     const problem = `it needs ${title}, which the cluster's tables would lack, or have in another form`;
     const isRevised = identities.has(identityOf(object));
-    if (kind === 'index' && named.has(name) && !isRevised) return { problem };
+    if (kind === 'index' && named.has(name) && !isRevised) return { key, problem };
     const hasColumns = columns.every((each) => present.columns.has(`${table}.${each}`));
     if (!present.tables.has(table) || !hasColumns || (kind === 'trigger' && isRevised)) return [];
-    return isPlainIndex(object) ? { problem, missingIndex: name } : { problem };
+    return isPlainIndex(object) ? { key, problem, missingIndex: name } : { key, problem };
   });
 }
 
@@ -145,6 +159,7 @@ function misplacementsIn({ expected, present }: Sides, code: string): Misfit[] {
     const [wanted, found] = [expected, present].map(({ schema }) => schema.columnsOf(table).join());
     if (wanted !== '' && found !== '' && wanted !== found)
       misfits.push({
+        key: `order ${table} ${found}`,
         problem: `it inserts into ${table} without naming the columns, which are now ${found}`,
         advice: 'Name them in that INSERT, and freeze that',
       });
@@ -155,7 +170,8 @@ function misplacementsIn({ expected, present }: Sides, code: string): Misfit[] {
     const misplacement = misplacementBy(tokensOf(object), schemas);
     if (misplacement !== undefined)
       misfits.push({
-        problem: `${object.title} ${misplacement}`,
+        key: `order ${key} ${misplacement.table} ${misplacement.found}`,
+        problem: `${object.title} ${misplacement.text}`,
         advice: 'Add a migration that creates it with the names of the columns, and freeze that',
       });
   }
@@ -169,63 +185,48 @@ function requiredColumnsIn({ expected, present }: Sides): Misfit[] {
       (it) => isRequired(it) && expected.tables.has(it.table) && !expected.columns.has(it.name),
     )
     .map(({ table, name }) => ({
+      key: `required ${name}`,
       subject: table,
       problem: `it cannot insert a row without the column ${name}, which a later migration has added as NOT NULL without a default`,
     }));
 }
 
 /**
- * What forbids writes that the code may make today. A rollback is not refused for these, because
- * the build that it replaces may be worse than some failed writes.
+ * What forbids a write whatever its values. A rollback is not refused for these, because the build
+ * that it replaces may be worse than some failed writes.
  */
 function restrictionsIn(sides: Sides): Misfit[] {
   const { expected, present } = sides;
   const misfits: Misfit[] = [];
-  const add = (subject: string, problem: string): void => void misfits.push({ subject, problem });
-  const triggers = [...present.objects.values()].filter(({ kind }) => kind === 'trigger');
+  const add = (subject: string, problem: string, key = `unwritable ${subject}`): void =>
+    void misfits.push({ key, subject, problem });
+  // A trigger may do the write of a view, or replace a default.
+  const hasTrigger = (table: string): boolean =>
+    [...present.objects.values()].some((it) => it.kind === 'trigger' && it.table === table);
   for (const [name, was] of expected.columns) {
     const is = present.columns.get(name);
-    if (is === undefined || was.isOfView || was.isGenerated) continue;
-    if (is.isOfView) {
-      if (!triggers.some(({ table }) => table === is.table))
-        add(is.table, `it may write to ${is.table}, which would become a view`);
-      continue;
-    }
-    if (isRequired(is) && !isRequired(was))
-      add(
-        is.table,
-        `it may insert rows without ${name}, which would be NOT NULL without a default`,
-      );
-    if (is.isGenerated) add(name, `it may write to ${name}, which would be generated`);
-    if (is.refusesNull && !was.refusesNull)
-      add(name, `it may write NULL to ${name}, which would be NOT NULL`);
-    if (is.filling === null && was.filling !== null)
-      add(name, `it may insert rows without ${name}, which would lose its default`);
+    if (is === undefined || !isWritable(was)) continue;
+    if (is.isGenerated) add(name, `it cannot write to ${name}, which would be generated`);
+    if (is.isOfView && !hasTrigger(is.table))
+      add(is.table, `it cannot write to ${is.table}, which would become a view`);
   }
   for (const object of additionsIn(sides))
-    if (forbidsWrites(object, sides)) add(object.table, `its writes may violate ${object.title}`);
+    if (allowsOneRow(object, sides) && !hasTrigger(object.table))
+      add(object.table, `its inserts would violate ${object.title}`, keyOf(object));
   return misfits;
 }
 
-function forbidsWrites(object: SchemaObject, { expected, present }: Sides): boolean {
+/** Whether it is unique over columns in which all rows of the code would have the same default. */
+function allowsOneRow(object: SchemaObject, { expected, present }: Sides): boolean {
   const { kind, table, columns } = object;
-  if (kind === 'check' || kind === 'foreignKey') {
-    // A CHECK that replaces another usually allows one more value, which the next build needs.
-    const replacesOne = [...expected.objects].some(
-      ([key, old]) =>
-        old.kind === 'check' &&
-        old.table === table &&
-        !present.objects.has(key) &&
-        old.columns.some((each) => columns.includes(each)),
-    );
-    return concerns(object, expected) && !(kind === 'check' && replacesOne);
-  }
-  // All rows that the code inserts would have the same values in these columns.
   const isConstant = (column: string): boolean =>
-    /^['\d-]/.test(present.columns.get(`${table}.${column}`)?.filling ?? '');
-  const isPartial = tokensOf(object).some((token) => wordOf(token) === 'where');
+    /^(?:'[^']*'|-?[\d.]+)$/.test(present.columns.get(`${table}.${column}`)?.filling ?? '');
   const isUnique = kind === 'unique' || (kind === 'index' && !isPlainIndex(object));
-  return isUnique && !isPartial && !concerns(object, expected) && columns.every(isConstant);
+  // A condition or an expression may exempt the default.
+  const exemptions = `SELECT 1 FROM pragma_index_list(?) list, pragma_index_info(list.name)
+    WHERE lower(list.name) = ? AND (partial OR cid < 0)`;
+  if (!isUnique || present.schema.all(exemptions, table, object.name).length > 0) return false;
+  return !concerns(object, expected) && columns.every(isConstant);
 }
 
 /** What is new on the tables that the code knows. */
@@ -238,6 +239,10 @@ function additionsIn({ expected, present }: Sides): SchemaObject[] {
 /** Whether the object concerns a column that this side has. */
 function concerns({ table, columns }: SchemaObject, side: Side): boolean {
   return columns.some((each) => side.columns.has(`${table}.${each}`));
+}
+
+function isWritable({ isOfView, isGenerated }: Column): boolean {
+  return !isOfView && !isGenerated;
 }
 
 function isRequired({ refusesNull, filling, isGenerated }: Column): boolean {

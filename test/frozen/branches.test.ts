@@ -4,7 +4,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { sqlOfFiles } from '../../src/base/migration-files.ts';
 import { seededRandom } from '../../src/base/random.ts';
+import { risksOf } from '../../src/sqlite/schema-compatibility.ts';
 import {
   earlyVerdictOf,
   type SqlFile,
@@ -53,7 +55,7 @@ function outcomesOf(seed: number): string[] {
   return Array.from({ length: 14 }, (_, at) => {
     const release = at === 0 ? firstRelease : project.next(running);
     const isEarly = at % 4 === 3;
-    const { harm, isHarmless, due } = isEarly
+    const { harm, isHarmless, due, risk } = isEarly
       ? earlyVerdictOf(ran, { own: release, running })
       : verdictOf(ran, release);
     const refusal = refusalOf(release, isEarly);
@@ -61,9 +63,14 @@ function outcomesOf(seed: number): string[] {
     const what = `seed ${seed}: ${harm ?? refusal}\nafter\n${shown(ran)}\ncomes\n${shown(release)}`;
     assert.ok(refusal === undefined ? harm === undefined : !isHarmless, what);
     if (refusal !== undefined) return refusal;
+    if (risk !== undefined) {
+      const risks = risksOf({ expected: sqlOfFiles(ran), present: sqlOfFiles([...ran, ...due]) });
+      assert.match(risks.join(), /NULL in|default of/, `${risk}, ${what}`);
+    }
     [ran, running] = [[...ran, ...due], isEarly ? running : release];
     assert.equal(history.recorded?.migrations.length, ran.length, what);
     const isRenamed = release.some(({ name }) => !ran.some((each) => each.name === name));
+    if (risk !== undefined) return 'warned';
     return isRenamed ? 'backported' : 'switched';
   });
 }
@@ -78,7 +85,7 @@ test('a build takes over unless the cluster would lack, lose or misplace somethi
     /would remove DEFAULT/,
     /copies values by position/,
     /it needs the index/,
-    /would be NOT NULL/,
+    /^warned/m,
   ])
     assert.match(outcomes, expected);
 });

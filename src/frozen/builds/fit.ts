@@ -92,7 +92,7 @@ function newMisfits(tables: Tables, user: User, isRunning: boolean): Misfit[] {
   if (all.length === 0 || last === undefined) return all;
   const former = { ...tables, applied: tables.applied.slice(0, last.migrationCount) };
   const accepted = misfitsOn(former, user, isRunning).filter((it) => it.missingIndex === undefined);
-  return all.filter(({ problem }) => !accepted.some((each) => each.problem === problem));
+  return all.filter(({ key }) => !accepted.some((each) => each.key === key));
 }
 
 function misfitsOn(

@@ -204,23 +204,35 @@ test('a build needs an index that is not unique only if a statement names it', (
   assert.match(lackOf([plainIndex], [], { code: 'FROM t\\nINDEXED BY \\"I\\"' }), /the index i/);
 });
 
-test('a running build must be able to write what it could, but a rollback need not', () => {
+test('what forbids a write whatever its values is refused for a running build, but not for a rollback', () => {
   const own = [rebuild("a DEFAULT 'x', b")];
   for (const [present, problem] of [
-    [rebuild("a DEFAULT 'x' NOT NULL, b"), /write NULL to t\.a/],
-    [rebuild("a DEFAULT 'x', b NOT NULL"), /without t\.b, which would be NOT NULL/],
-    [rebuild('a, b'), /t\.a, which would lose its default/],
-    [rebuild("a DEFAULT 'x', b CHECK (b > 0)"), /violate CHECK/],
-    [rebuild("a DEFAULT 'x', b REFERENCES p (id)"), /violate the foreign key/],
-    [rebuild("a DEFAULT 'x', b").replace('INTEGER', 'INT'), /t\.id, which would lose/],
     ['ALTER TABLE t DROP b; ALTER TABLE t ADD b AS (a)', /t\.b, which would be generated/],
     ['ALTER TABLE t RENAME TO u; CREATE VIEW t AS SELECT * FROM u', /become a view/],
     [`${addC} DEFAULT ''; CREATE UNIQUE INDEX i ON t (c)`, /violate the index i/],
+    [`${addC} DEFAULT ''; CREATE UNIQUE INDEX i ON t (nullif(c, ''))`, /^$/],
+    [`${addC} DEFAULT ''; CREATE UNIQUE INDEX i ON t (c) WHERE c <> ''`, /^$/],
     [rebuild("a DEFAULT 'y', b").replace('KEY', 'KEY NOT NULL'), /^$/],
     [`${addC} CHECK (c > 0) REFERENCES p (id); CREATE UNIQUE INDEX i ON t (c)`, /^$/],
   ] as const) {
     assert.match(lackOf(own, [...own, present], { isRunning: true }), problem);
     assert.equal(lackOf(own, [...own, present]), '');
+  }
+});
+
+test('what forbids only some values is a risk, and no reason to refuse', () => {
+  const own = [rebuild("a DEFAULT 'x', b")];
+  for (const [present, risk] of [
+    [rebuild("a DEFAULT 'x' NOT NULL, b"), /NULL in t\.a/],
+    [rebuild("a DEFAULT 'x', b NOT NULL"), /NULL in t\.b/],
+    [rebuild('a, b'), /default of t\.a/],
+    [rebuild("a DEFAULT 'x', b CHECK (b > 0)"), /violates CHECK/],
+    [rebuild("a DEFAULT 'x', b REFERENCES p (id)"), /violates the foreign key/],
+    [rebuild("a DEFAULT 'x', b").replace('INTEGER', 'INT'), /default of t\.id/],
+    [`${addC} CHECK (c < b)`, /violates CHECK/],
+  ] as const) {
+    assert.equal(lackOf(own, [...own, present], { isRunning: true }), '');
+    assert.match(risksOf(schemasOf(own, [...own, present])).join(), risk);
   }
 });
 

@@ -96,7 +96,7 @@ function problemOfRun(rehearsal: Rehearsal, { name, sql }: File): string | undef
     const misplacement =
       statement.effect === 'write' ? misplacementBy(statement.tokens, rehearsal) : undefined;
     if (misplacement !== undefined)
-      return `${name} ${misplacement}. Name the columns there, and freeze with --replace ${name}`;
+      return `${name} ${misplacement.text}. Name the columns there, and freeze with --replace ${name}`;
     const rewritten = rewrittenColumn(rehearsal, statement, emptied);
     if (rewritten !== undefined)
       return `${name} would write rows anew without the column ${rewritten}, which it does not know. ${adviceToRewrite(name)}`;

@@ -33,10 +33,12 @@ export interface SchemaObject {
     | 'constraint';
   /** How a message calls it, such as `the index by_title`. */
   readonly title: string;
+  /** The SQL of a constraint, such as `NOT NULL`; empty for other objects. */
+  readonly clause: string;
   /** In lower case, as all names here. For a foreign key, the table to which it refers. */
   readonly name: string;
   readonly table: string;
-  /** The columns of its table that an index, `unique`, `check` or `foreignKey` concerns. */
+  /** The columns of its table that an index or a constraint names. */
   readonly columns: readonly string[];
   /** Its row in `sqlite_schema`, or that of its table. A renamed object keeps its row. */
   readonly row: number;
@@ -56,25 +58,25 @@ const objectsSql = `WITH
   columns AS (SELECT row, "table", "table" || '.' || lower(part.name) AS name, "notnull", dflt_value,
       upper(part.type) AS type
     FROM tables, pragma_table_xinfo("table") part)
-  SELECT type AS kind, 'the ' || type || ' ' || name AS title, name, "table", row, sql, '[]' AS columns
-    FROM own
-  UNION ALL SELECT 'column', 'the column ' || name, name, "table", row, NULL, '[]' FROM columns
-  UNION ALL SELECT 'constraint', 'the type ' || type || ' of ' || name, name, "table", row, NULL, '[]'
-    FROM columns WHERE type <> ''
-  UNION ALL SELECT 'constraint', 'NOT NULL of ' || name, name, "table", row, NULL, '[]'
-    FROM columns WHERE "notnull"
-  UNION ALL SELECT 'constraint', 'DEFAULT ' || dflt_value || ' of ' || name, name, "table", row, NULL, '[]'
-    FROM columns WHERE dflt_value NOT NULL
+  SELECT type AS kind, 'the ' || type || ' ' || name AS title, name, "table", row, sql, '[]' AS columns,
+    '' AS clause FROM own
+  UNION ALL SELECT 'column', 'the column ' || name, name, "table", row, NULL, '[]', '' FROM columns
+  UNION ALL SELECT 'constraint', 'the type ' || type || ' of ' || name, name, "table", row, NULL, '[]',
+    type FROM columns WHERE type <> ''
+  UNION ALL SELECT 'constraint', 'NOT NULL of ' || name, name, "table", row, NULL, '[]',
+    'NOT NULL' FROM columns WHERE "notnull"
+  UNION ALL SELECT 'constraint', 'DEFAULT ' || dflt_value || ' of ' || name, name, "table", row, NULL, '[]',
+    'DEFAULT ' || dflt_value FROM columns WHERE dflt_value NOT NULL
   UNION ALL SELECT 'unique', 'UNIQUE (' || group_concat(lower(part.name), ', ') || ') of ' || "table",
-      '', "table", row, NULL, json_group_array(lower(part.name))
+      '', "table", row, NULL, json_group_array(lower(part.name)), 'UNIQUE'
     FROM tables, pragma_index_list("table") list, pragma_index_info(list.name) part
     WHERE origin <> 'c' GROUP BY list.name
   UNION ALL SELECT 'foreignKey',
       'the foreign key from ' || tables.name || '.' || lower("from") || ' to ' || lower(pair."table"),
-      lower(pair."table"), tables.name, row, NULL, json_array(lower("from"))
+      lower(pair."table"), tables.name, row, NULL, json_array(lower("from")), 'REFERENCES'
     FROM tables, pragma_foreign_key_list(tables.name) pair
   UNION ALL SELECT 'constraint', 'ON DELETE ' || on_delete || ' of ' || tables.name || '.' || lower("from"),
-      '', tables.name, row, NULL, '[]'
+      '', tables.name, row, NULL, json_array(lower("from")), 'ON DELETE ' || on_delete
     FROM tables, pragma_foreign_key_list(tables.name) WHERE on_delete <> 'NO ACTION'`;
 
 export class ScratchSchema {
@@ -109,7 +111,7 @@ export class ScratchSchema {
         { ...object, columns: columns.filter((name) => list.some((it) => it.value === name)) },
       ];
     });
-    return new Map(all.map((each) => [normalized(each.sql ?? each.title), each]));
+    return new Map(all.map((each) => [keyOf(each), each]));
   }
 
   /** The rows of `sqlite_schema`. SQLite may give the row of a dropped object to the next one. */
@@ -140,6 +142,13 @@ export class ScratchSchema {
   close(): void {
     this.#connection.close();
   }
+}
+
+/** Equal for two objects with the same name and definition. */
+export function keyOf({ kind, table, name, columns, clause, sql }: SchemaObject): string {
+  if (sql !== null) return normalized(sql);
+  // The clause of a CHECK has its columns, and STRICT stays the same when a table gains one.
+  return JSON.stringify([kind, table, name, kind === 'check' ? [] : columns, normalized(clause)]);
 }
 
 /** The tokens of the statement that has created the object, if it has one. */
@@ -183,16 +192,22 @@ export function withTwoSchemas<Result>(
 
 /**
  * A table whose columns the statement takes by position, although their order in `present` is not
- * the one in `expected`. The result completes a sentence about that statement.
+ * the one in `expected`. `text` completes a sentence about that statement.
  */
 export function misplacementBy(
   tokens: readonly Token[],
   { expected, present }: { readonly expected: ScratchSchema; readonly present: ScratchSchema },
-): string | undefined {
+): Readonly<Record<'table' | 'found' | 'text', string>> | undefined {
   for (const table of partsOf(tokens).flatMap((part) => [...positionalNames(part)])) {
-    const [wanted, found] = [expected, present].map((each) => each.columnsOf(table).join(', '));
+    const [wanted, found = ''] = [expected, present].map((each) =>
+      each.columnsOf(table).join(', '),
+    );
     if (wanted !== '' && found !== '' && wanted !== found)
-      return `copies values by position, and expects the columns of ${table} as (${wanted}), but they are (${found})`;
+      return {
+        table,
+        found,
+        text: `copies values by position, and expects the columns of ${table} as (${wanted}), but they are (${found})`,
+      };
   }
   return undefined;
 }
@@ -249,8 +264,10 @@ function isStar(tokens: readonly Token[], at: number): boolean {
 function clausesOf(table: SchemaObject): SchemaObject[] {
   const tokens = tokensOf(table);
   const clauses: SchemaObject[] = [];
-  const add = (kind: SchemaObject['kind'], title: string, columns = table.columns): void =>
-    void clauses.push({ ...table, kind, title, columns, sql: null });
+  const add = (kind: SchemaObject['kind'], clause: string, columns: readonly string[]): void => {
+    const owner = [table.table, ...(kind === 'check' ? [] : columns)].join('.');
+    clauses.push({ ...table, kind, title: `${clause} of ${owner}`, clause, columns, sql: null });
+  };
   let [depth, column] = [0, ''];
   for (const [at, token] of tokens.entries()) {
     const [word, next] = [wordOf(token), tokens[at + 1]?.value];
@@ -259,12 +276,11 @@ function clausesOf(table: SchemaObject): SchemaObject[] {
     if (word === 'check') {
       const parts = parenthesisAt(tokens, at + 1);
       const columns = table.columns.filter((name) => parts.includes(name));
-      add('check', `CHECK ${parts.join(' ')} of ${table.table}`, columns);
+      add('check', `CHECK ${parts.join(' ')}`, columns);
     }
-    if (word === 'collate' && depth === 1)
-      add('constraint', `COLLATE ${next} of ${table.table}.${column}`);
-    if (word === 'autoincrement') add('constraint', `AUTOINCREMENT of ${table.table}`);
-    if (word === 'strict' && depth === 0 && at > 2) add('check', `STRICT of ${table.table}`);
+    if (word === 'collate' && depth === 1) add('constraint', `COLLATE ${next}`, [column]);
+    if (word === 'autoincrement') add('constraint', 'AUTOINCREMENT', []);
+    if (word === 'strict' && depth === 0 && at > 2) add('check', 'STRICT', table.columns);
   }
   return clauses;
 }

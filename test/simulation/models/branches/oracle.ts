@@ -17,6 +17,8 @@ export interface Verdict {
   /** Whether it must switch. What is neither harmful nor harmless, the library may refuse. */
   readonly isHarmless: boolean;
   readonly due: readonly SqlFile[];
+  /** A statement of the running release that `kommander migrate` breaks, and so must warn of. */
+  readonly risk?: string | undefined;
 }
 
 export const irreversible = '-- kommander: irreversible\n';
@@ -152,9 +154,18 @@ export function earlyVerdictOf(
   const [before = [], after = []] = [ran, [...ran, ...due]].map((files) =>
     withDatabase(files, (database) => brokenIn(database, usage)),
   );
-  const broken = after.find((sql) => !before.includes(sql));
+  const broken = after.filter((sql) => !before.includes(sql));
+  // An insert could succeed with other values, unless it must fill a column that it does not know.
+  const known = withDatabase(running, columnsOf);
+  const closedTables = withDatabase([...ran, ...due], columnsOf)
+    .filter((it) => it.isNotNull && !it.byDefault)
+    .filter((it) => !known.some(({ table, name }) => table === it.table && name === it.name));
+  const certain = broken.find(
+    (sql) => sql.startsWith('SELECT') || closedTables.some((it) => sql.includes(` ${it.table} `)),
+  );
   return {
-    harm: afterwards.harm ?? (broken && `breaks ${broken}`),
+    harm: afterwards.harm ?? (certain && `breaks ${certain}`),
+    risk: broken[0],
     isHarmless: isHarmless && afterwards.isHarmless,
     due,
   };
