@@ -1,6 +1,7 @@
 // Names the runtime: all that decides what the same code computes from the same input. `Math.sin`
 // depends on the engine and the processor, and SQL's `sin` on the C library.
 
+import { readFileSync } from 'node:fs';
 import process from 'node:process';
 
 export interface Runtime {
@@ -39,10 +40,28 @@ export function runtimeSlug(name: string): string {
 
 /** The version of glibc in this process; undefined with another C library. */
 export function glibcVersion(): string | undefined {
-  glibc ??= { version: reportedGlibc() };
+  glibc ??= loadedGlibc() ?? { version: reportedGlibc() };
   return glibc.version;
 }
 
+/** Reads the version from the library's file. Undefined if that file does not tell. */
+function loadedGlibc(): typeof glibc {
+  try {
+    const maps = readFileSync('/proc/self/maps', 'utf8');
+    const path = /\/.*\/libc(?:\.so\.6|-[\d.]+\.so).*/.exec(maps)?.[0];
+    if (path === undefined) return maps.includes('/ld-musl-') ? { version: undefined } : undefined;
+    const bytes = readFileSync(path);
+    const start = bytes.indexOf('GNU C Library ');
+    const banner = bytes.toString('latin1', start, start + 256);
+    const version = /release version (\d+(?:\.\d+)+)/.exec(banner)?.[1];
+    return version === undefined ? undefined : { version };
+  } catch {
+    // The permission model forbids the read, or an update has replaced the file.
+    return undefined;
+  }
+}
+
+/** The last resort, because a report blocks until every worker thread has answered. */
 function reportedGlibc(): string | undefined {
   const report: typeof process.report & { excludeNetwork?: boolean } = process.report;
   // Without this, the report does a reverse DNS look-up for every open connection.
