@@ -82,7 +82,7 @@ export interface ServerStart {
   /** The node waits because the cluster knows it with another data directory. */
   isRefused: boolean;
   /** The node listens for a former cluster. That ends within seconds, so calls wait for it. */
-  isListening?: true;
+  isListening?: boolean;
 }
 
 /** What a route gets of a request. */

@@ -95,7 +95,10 @@ function notingWaits(observer: Observer, start: ServerStart): Observer {
   return (event) => {
     const { name, fields } = event;
     if (name === 'listening-for-former-cluster') start.isListening = true;
-    if (name === 'join-waits' || name === 'node-refused') start.isRefused = name !== 'join-waits';
+    if (name === 'join-waits' || name === 'node-refused') {
+      start.isRefused = name !== 'join-waits';
+      start.isListening = false;
+    }
     if (name === 'join-waits') start.waitReason = String(fields.reason);
     if (name === 'node-refused' && fields.error instanceof Error)
       start.waitReason = fields.error.message;

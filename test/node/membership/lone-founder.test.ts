@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { NodeOptions } from '../../../src/index.ts';
 import { socketTransport } from '../../../src/transport/socket.ts';
+import { memoryWal } from '../../../src/wal/memory.ts';
 import { joinAll, through } from '../../support/changing-cluster.ts';
 import { electionMs, type NodeCluster, nodeCluster, text } from '../../support/node-cluster.ts';
 
@@ -106,6 +107,27 @@ test('a node does not listen without security, among other first members, or on 
   await using moving = nodeCluster({ nodes: 1 });
   assert.equal(await hasListened(moving, { ...secured(moving), listen: 'a:0' }), false);
 });
+
+for (const [name, founding] of Object.entries(foundings)) {
+  test(`a founder with ${name} does not listen if its log is in memory`, async () => {
+    await using cluster = nodeCluster({ nodes: 1 });
+    const options = { ...founding, ...secured(cluster), wal: memoryWal() };
+    assert.equal(await hasListened(cluster, options), false);
+  });
+
+  test(`a founder with ${name} says why it waits, and warns of a long wait`, async () => {
+    for (const [level, _reconnectMs] of Object.entries({ info: 3_000, warn: 5_000 })) {
+      await using cluster = nodeCluster({ nodes: 1 });
+      const transport = Object.assign(cluster.network.transport(), { _reconnectMs });
+      const opening = cluster.begin('a', { ...founding, transport });
+      await cluster.run(_reconnectMs);
+      const event = cluster.seat('a').observed.find((it) => it.name.startsWith('listening-for'));
+      assert.equal(event?.level, level);
+      assert.match(String(event.fields.reason), /connectTimeoutMs/);
+      await cluster.drive(opening);
+    }
+  });
+}
 
 test('a transport with security allows for an attempt to connect and for the pause after it', () => {
   const security = { mode: 'shared-secret', secrets: ['0123456789abcdef'.repeat(2)] } as const;

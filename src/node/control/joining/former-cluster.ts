@@ -4,6 +4,7 @@
 // cut off: only the option `join` is sound.
 
 import { sleep } from '../../../base/sleep.ts';
+import type { Observer } from '../../../ports/observer.ts';
 import type { Transport } from '../../../ports/transport.ts';
 import { partitionOf, skipElectionTimeouts } from '../../replica/index.ts';
 import type { NodeSettings } from '../../shared/index.ts';
@@ -13,11 +14,24 @@ import type { Control } from '../state/context.ts';
 const greetingMs = 500;
 /** The wait is counted in short pauses, so that a blocked event loop does not use it up. */
 const pauseMs = 50;
+/** A longer wait looks like a hang, so it is a warning, which the default logger prints. */
+const quietMsMax = 5_000;
 
 /** How long a former cluster may take to reach this node; 0 if the node does not wait for one. */
-export function formerClusterMs({ canBeFoundAgain }: NodeSettings, transport: Transport): number {
+export function formerClusterMs(
+  { mayHaveFormerCluster }: NodeSettings,
+  transport: Transport,
+): number {
   const reconnectMs = transport._reconnectMs;
-  return reconnectMs === undefined || !canBeFoundAgain ? 0 : reconnectMs + greetingMs;
+  return reconnectMs === undefined || !mayHaveFormerCluster ? 0 : reconnectMs + greetingMs;
+}
+
+/** Says that the node waits, and why. */
+export function logListening(observe: Observer, waitMs: number): void {
+  const reason =
+    "this node is alone on a new directory, so it waits in case it has lost its disk and its former cluster calls; the wait follows from the transport's connectTimeoutMs and backoffMsMax";
+  const level = waitMs > quietMsMax ? 'warn' : 'info';
+  observe({ level, name: 'listening-for-former-cluster', fields: { waitMs, reason } });
 }
 
 /**
@@ -30,7 +44,7 @@ export async function listenForFormerCluster(control: Control): Promise<void> {
   // A directory is new until its first election, however often the node was started or refused.
   const isNew = partitionOf(replicas, 0).raft.currentTerm === 0;
   if (waitMs === 0 || !isNew || cluster.roster.members.length > 1) return;
-  control.observe({ level: 'info', name: 'listening-for-former-cluster', fields: { waitMs } });
+  logListening(control.observe, waitMs);
   for (let waitedMs = 0; waitedMs < waitMs && node.state === 'forming'; waitedMs += pauseMs)
     await sleep(settings.clock, pauseMs);
   skipElectionTimeouts(replicas);
