@@ -23,6 +23,7 @@ export { buildMember, withSurvivors } from './recovery/directories.ts';
 export { badPlan, loadPlan, logsIn, memberIds, type Plan } from './recovery/plan.ts';
 export { type LogPeer, peerFailure, type RepairPeers } from './repair/peers.ts';
 export { repairStore } from './repair/repair.ts';
+export { notingRuns } from './service-signs.ts';
 export { namesIn } from './stores/build.ts';
 export { convertStore } from './stores/convert.ts';
 export { type DirectoryFacts, describeDirectory } from './stores/directory.ts';

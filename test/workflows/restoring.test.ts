@@ -89,6 +89,7 @@ test('the runs of a restored cluster are settled before they act', async (t) => 
     const place = ['--data', hosts.at(id), '--node-id', id, '--members', members];
     const said = succeeded(await runCommand(['restore', '--from', from, '--at', at, ...place]));
     assert.match(said, /^4 runs of workflows were under way/m);
+    assert.match(said, /kommander serve FILE .* --worker false /);
   }
   const clock = { ...systemClock, wallMs: () => Date.now() + 7_200_000 };
   const { deployed, flows } = await startAll('', { clock });

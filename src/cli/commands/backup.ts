@@ -269,7 +269,7 @@ async function runRestore(
   const { nodeId, data } = options;
   const members = must(options.members, 'the options were read with needsMembers');
   const source = backupSourceOf({ from, backupKeyFile, backupEndpoint });
-  const { ReplayedStates, restoreObserved, timeOf, understoodText } = await import(
+  const { notingRuns, ReplayedStates, restoreObserved, timeOf, understoodText } = await import(
     '../../offline/index.ts'
   );
   const nowMs = systemClock.wallMs();
@@ -282,6 +282,7 @@ async function runRestore(
   const { name, wal } = await openWal(options, () => {});
   const { workflowMachine } = await import('../../workflows/index.ts');
   const workflows = new ReplayedStates('workflows', workflowMachine);
+  const withRuns: Parameters<typeof notingRuns>[1] = new Set();
   const restored = await withProgress(command, 'restoring', (progress) =>
     restoreObserved(
       {
@@ -294,7 +295,7 @@ async function runRestore(
         readOnly,
         onProgress: (share) => progress(`${Math.floor(100 * share)} %`),
       },
-      (read) => (readOnly ? read : workflows.observe(read)),
+      (read) => (readOnly ? read : workflows.observe(notingRuns(read, withRuns))),
     ),
   ).catch((error: unknown) => {
     if (isKommanderError(error, 'INVALID_OPTION') && error.details.option === 'at')
@@ -303,13 +304,17 @@ async function runRestore(
   });
   if (isSingle && !readOnly && data !== undefined) await markAsCopy(data);
   const hasWorkflows = !readOnly && restored.machines?.includes('workflows');
-  const runsUnderWay = workflows
-    .read((state) => workflowMachine.queries.counts(state, undefined, undefined as never))
-    ?.flat()
-    .reduce(
-      (sum, { ready, running, waiting, stuck }) => sum + ready + running + waiting + stuck,
-      0,
-    );
+  const runsUnderWay =
+    withRuns.size === 0
+      ? 0
+      : workflows
+          .read((state) => workflowMachine.queries.counts(state, undefined, undefined as never))
+          ?.flat()
+          .reduce(
+            (sum, { ready, running, waiting, stuck }) => sum + ready + running + waiting + stuck,
+            0,
+          );
+  const startFlags = runsUnderWay === 0 ? [] : ['--worker', 'false'];
   show(
     command,
     {
@@ -327,7 +332,9 @@ async function runRestore(
       lagText(restored, atMs) +
       kindText(readOnly) +
       (hasWorkflows ? runsText(runsUnderWay) : '') +
-      (isSingle ? singleText(restored, options, readOnly) : restoredText(restored, options, name)),
+      (isSingle
+        ? singleText(restored, options, { isReadOnly: readOnly, flags: startFlags })
+        : restoredText(restored, options, ['--wal', name, ...startFlags])),
   );
 }
 

@@ -28,16 +28,16 @@ export function runsText(count: number | undefined): string {
   );
 }
 
-/** @param wal the engine of the new store */
+/** @param flags further flags of the command that starts the node */
 export function restoredText(
   { clusterId, partitions, machines = [] }: RestoreResult,
   { nodeId, data = '', members = [], discovery }: ServeOptions,
-  wal: string,
+  flags: readonly string[],
 ): string {
   const node = { nodeId, data, partitions, members, machines };
   const found =
     discovery === 'static' ? '' : ` --discovery ${shellWord(withoutPassword(discovery))}`;
-  const command = serveCommand(node, ['--wal', wal]) + found;
+  const command = serveCommand(node, flags) + found;
   const restored = `restored node ${nodeId} of cluster ${clusterId}, which needs a new destination for its own backup;\nwhen every member is restored, start it`;
   if (isKeyValue(machines)) return `${restored} with its --security and\n  ${command}\n`;
   return (
@@ -50,7 +50,7 @@ export function restoredText(
 export function singleText(
   restored: RestoreResult,
   options: ServeOptions,
-  isReadOnly: boolean,
+  { isReadOnly, flags }: { readonly isReadOnly: boolean; readonly flags: readonly string[] },
 ): string {
   const { clusterId, partitions, machines = [] } = restored;
   const caution = isReadOnly ? '' : '; start no worker, which would repeat real work';
@@ -60,7 +60,7 @@ export function singleText(
     return `${head}start it with\n  ${serveCommand({ nodeId, data, partitions, members, machines })}\n`;
   return (
     `${head}to look into it, serve a file that exports ${machines.join(', ')}, at a free port:\n` +
-    `  kommander serve FILE --data ${shellWord(data)} --http 127.0.0.1:7104\n` +
+    `  kommander serve FILE --data ${[shellWord(data), ...flags].join(' ')} --http 127.0.0.1:7104\n` +
     `or give openNode these machines, and data: ${JSON.stringify(data)}${caution}\n`
   );
 }

@@ -16,7 +16,7 @@
 import { assert } from '../../base/assert.ts';
 import { utf8Bytes } from '../../base/bytes.ts';
 import { invalidOption } from '../../base/errors.ts';
-import { indexEntries, machineField, type PartitionMap } from '../../cluster/partition-map.ts';
+import { indexEntries, type PartitionMap } from '../../cluster/partition-map.ts';
 import { encodeSystemState, genesisState } from '../../cluster/system-state.ts';
 import type { BackupState } from '../../node/shared/formats/backup.ts';
 import {
@@ -38,7 +38,7 @@ import {
   payloadType,
   typeBytes,
 } from '../../node/shared/formats/payload.ts';
-import { hasPayload, isWrite } from '../../node/shared/formats/session-entries.ts';
+import { hasPayload } from '../../node/shared/formats/session-entries.ts';
 import {
   decodeDescriptor,
   encodeDescriptor,
@@ -61,10 +61,9 @@ import {
 import { encodeMessageStep, messagesType } from '../../services/service/message-formats.ts';
 import { drawNonce } from '../../time/seed.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import { workflowsName } from '../recovery/runs.ts';
+import { notingRuns } from '../service-signs.ts';
 import {
   bytesIn,
-  type Content,
   checkedContents,
   decodeOrCorrupt,
   type RestoreSource,
@@ -174,9 +173,10 @@ async function fillLogs(
   const parts = [{ name: machinePart, byteLength: systemBytes.byteLength }];
   await fillState(target, system, { machineIndex: 0, parts }, [systemBytes]);
   const withRuns = new Set<SourceCopy>();
-  for await (const content of checkedContents(source)) {
+  for await (const content of checkedContents(
+    target.isReadOnly ? source : notingRuns(source, withRuns),
+  )) {
     const { copy } = content;
-    if (!target.isReadOnly && mayHaveRuns(source, content)) withRuns.add(copy);
     const shift = gapEnd - copy.index;
     if ('entries' in content) {
       const entries = content.entries.map((entry) =>
@@ -201,13 +201,6 @@ async function fillLogs(
       hardState: { term, votedFor: undefined, commitIndex: gapEnd },
     }),
   );
-}
-
-/** Whether this shows that a partition of the workflows has begun, and so can take a notice. */
-function mayHaveRuns({ map }: RestoreSource, content: Content): boolean {
-  const { partitionId, state } = content.copy;
-  if (machineField(map, partitionId).machine !== workflowsName) return false;
-  return 'entries' in content ? content.entries.some(isWrite) : (state?.machineIndex ?? 0) > 0;
 }
 
 /** The entry at which the workflows flag the runs that are under way, before any timer fires. */

@@ -11,10 +11,14 @@ import {
   type LostMessage,
   messageLimits,
 } from '../../services/service/message-formats.ts';
+import { isServiceCommand, notingService } from '../service-signs.ts';
+import type { Contents } from './contents.ts';
 import type { NewLog } from './layout.ts';
+import { keptEntries } from './message-steps.ts';
 import type { Losses, UnsettledMessage } from './messages.ts';
 import type { Prospect, Warning } from './prospects.ts';
 import { workflowsName } from './runs.ts';
+import { snapshotPieces } from './survivors.ts';
 import { mayHaveLostWrites } from './timelines.ts';
 
 const shownCountMax = 10;
@@ -26,26 +30,46 @@ const stepLengthMax = 65_536;
  * Appends the entries that hand over lost messages and tell the workflows. A partition that was
  * never written gets none.
  */
-export function withRecoverySteps(
-  logs: readonly NewLog[],
+export async function withRecoverySteps(
+  contents: Contents,
   prospects: readonly Prospect[],
   { unreceived }: Losses,
-): readonly NewLog[] {
+): Promise<readonly NewLog[]> {
+  const { logs } = contents;
   if (!prospects.some(mayHaveLostWrites)) return logs;
   const byId = new Map(prospects.map((each) => [each.partitionId, each]));
   const hasLostWrites = prospects.some(
     (each) => each.machine === workflowsName && mayHaveLostWrites(each),
   );
+  const named = logs.filter(
+    (it) => byId.get(it.sealedFor ?? it.partitionId)?.machine === workflowsName,
+  );
+  const mayHaveRuns = await isOfService(contents, named);
   return logs.map((log) => {
     const prospect = byId.get(log.partitionId);
     if (prospect?.writtenAt === undefined) return log;
     const groups = groupBySize(unreceived.get(log.partitionId) ?? []);
     const steps = groups.map((messages) => encodeMessageStep({ kind: 'recovery', messages }));
-    if (prospect.machine === workflowsName)
+    if (mayHaveRuns && prospect.machine === workflowsName)
       steps.push(encodeMessageStep({ kind: 'recovery', messages: [], hasLostWrites }));
     const messageSteps = new Map(steps.map((data, at) => [log.lastIndex + 1 + at, data]));
     return { ...log, messageSteps, lastIndex: log.lastIndex + steps.length };
   });
+}
+
+async function isOfService(contents: Contents, logs: readonly NewLog[]): Promise<boolean> {
+  for await (const { entries } of keptEntries(contents, logs))
+    if (entries.some(isServiceCommand)) return true;
+  let isFound = false;
+  const note = (): void => {
+    isFound = true;
+  };
+  for (const { survivor, replica } of logs.flatMap(({ parts }) => parts.slice(0, 1))) {
+    if (isFound || replica.descriptor?.stored === undefined) continue;
+    const chunks = snapshotPieces(survivor.store, replica.descriptor.stored);
+    for await (const _ of notingService(chunks, replica.descriptor, note));
+  }
+  return isFound;
 }
 
 function groupBySize(messages: readonly LostMessage[]): LostMessage[][] {

@@ -93,7 +93,7 @@ export async function prepareRecovery(
   // between services of which only one side is kept, and append entries that hand the lost ones to
   // their receivers.
   const losses = await lossesOf(kept, await timelinesOf(kept, partitions));
-  const contents = { ...kept, logs: withRecoverySteps(kept.logs, partitions, losses) };
+  const contents = { ...kept, logs: await withRecoverySteps(kept, partitions, losses) };
   // The log indexes that the new cluster skips, because lost entries may have had them.
   const gaps = gapTableOf(contents);
   const bestInformed = survivors.reduce((a, b) => (b.roster.version > a.roster.version ? b : a));

@@ -7,14 +7,15 @@ import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
 import type { SnapshotData } from '../../ports/state-machine.ts';
 import type { Steps } from '../data/steps.ts';
 
-const magic = utf8Bytes('kommander service 1\n');
+/** How such a snapshot begins. */
+export const sectionsMagic: Uint8Array = utf8Bytes('kommander service 1\n');
 const lengthBytes = 4;
 
 /** An encoded state, whole or in chunks, as a `StateStore` gives it. It is never asynchronous. */
 export type Pieces = Uint8Array | Iterable<Uint8Array>;
 
 export function* encodeSections(libraryData: Pieces, applicationState: () => Pieces): Steps {
-  yield magic;
+  yield sectionsMagic;
   for (const piece of piecesOf(libraryData)) {
     if (piece.byteLength > 0) yield lengthPrefixOf(piece.byteLength);
     yield piece;
@@ -46,8 +47,8 @@ export interface Sections {
 /** Reading a section throws MalformedBytesError if the snapshot ends within it. */
 export async function readSections(data: SnapshotData): Promise<Sections> {
   const source = new SectionReader(data);
-  const head = await source.readExactly(Math.min(magic.byteLength, data.byteLength));
-  const isService = head.equals(magic);
+  const head = await source.readExactly(Math.min(sectionsMagic.byteLength, data.byteLength));
+  const isService = head.equals(sectionsMagic);
   if (!isService) source.putBack(head);
   async function* chunks(): AsyncIterable<Uint8Array> {
     for (;;) {
