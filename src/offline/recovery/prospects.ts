@@ -45,7 +45,11 @@ export function prospectOf(
   const { commitIndex = 0, throughIndex = 0, writtenAt, survivor } = stage ?? {};
   const isComplete =
     stage && !isRangeUncertain(history, stage) && isFinal(stage) && isElectable(survivors, stage);
-  const outcome = isComplete ? 'complete' : stage ? 'uncertain' : 'lost';
+  const outcome = isComplete
+    ? 'complete'
+    : stage
+      ? 'uncertain'
+      : outcomeWithoutLog(survivors, history, partitionId);
   const unconfirmedCount = throughIndex - commitIndex;
   const machine = range && history.newestMap.machines[spaceOfHash(range.fromHash)];
   return {
@@ -58,6 +62,31 @@ export function prospectOf(
     unconfirmedCount,
     writtenAt,
   };
+}
+
+/**
+ * The first entry needs a majority of the first voters. So nothing was ever committed if most of
+ * them have had no entry, and perhaps nothing if one has had none. A replica that has moved away
+ * leaves a mark in its store.
+ */
+function outcomeWithoutLog(
+  survivors: readonly Survivor[],
+  { newestMap }: History,
+  partitionId: PartitionId,
+): Prospect['outcome'] {
+  const origin = newestMap.entries.get(partitionId)?.origin;
+  const hadLog = replicasOf(survivors, partitionId).some(
+    ({ replica }) =>
+      replica.last.index > 0 || replica.descriptor !== undefined || isDamaged(replica),
+  );
+  if (origin === undefined || origin.kind === 'split' || hadLog) return 'lost';
+  const founders = survivors[0]?.genesis.record.members ?? [];
+  const voters = origin.kind === 'created' ? origin.voters : founders.map((it) => it.replicaId);
+  const witnesses = survivors
+    .filter((it) => voters.includes(it.replicaId) && !isOlderCopy(it, survivors))
+    .filter(({ replicas }) => replicas.get(0)?.isSuspect === false);
+  if (witnesses.length === 0) return 'lost';
+  return 2 * witnesses.length > voters.length ? 'complete' : 'uncertain';
 }
 
 /**

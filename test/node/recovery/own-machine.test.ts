@@ -1,4 +1,4 @@
-// A restore and a recovery write a notice for the workflows, but a name does not make a machine ours.
+// A restore and a recovery write a notice for the workflows, but a name makes no machine ours.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -375,3 +375,21 @@ test('the other partition of a split or merge may come from another survivor (sl
   await using fresh = await recovered([without(a, [1, 3]), without(b, [2, 4])]);
   assert.equal(fresh.counts, '3,3,3');
 });
+
+test('a partition that never had a log is not lost, but one whose log is gone is', async () => {
+  await using old = await opened();
+  await write(old, 'first');
+  await old.run(100);
+  const stores = await storesOf(old, 'ab');
+  const replacedBy = (items: StoreItem[]): OldStore[] =>
+    stores.map((store) =>
+      edited(store, (item) => ('partitionId' in item && item.partitionId === 1 ? items : [item])),
+    );
+  assert.equal(await planned(replacedBy([])), '1 complete undefined');
+  assert.equal(await planned(replacedBy([]).slice(1)), '1 uncertain undefined');
+  const hardState = { term: 1, votedFor: undefined, commitIndex: 2 };
+  assert.equal(
+    await planned(replacedBy([{ kind: 'hardState', partitionId: 1, hardState }])),
+    '1 lost undefined',
+  );
+});
