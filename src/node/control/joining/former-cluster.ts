@@ -14,7 +14,7 @@ import type { Control } from '../state/context.ts';
 const greetingMs = 500;
 /** The wait is counted in short pauses, so that a blocked event loop does not use it up. */
 const pauseMs = 50;
-/** A longer wait looks like a hang, so it is a warning, which the default logger prints. */
+/** A longer wait looks like a hang, so it is a warning. */
 const quietMsMax = 5_000;
 
 /** How long a former cluster may take to reach this node; 0 if the node does not wait for one. */
