@@ -21,6 +21,8 @@ export interface Agenda {
   readonly _storeBytes?: number;
   /** Only a state in SQLite reports this: the memory that its node can give to one statement. */
   readonly _statementBytesMax?: number;
+  /** Only a service of the application reports this: whether it keeps the timers that throw. */
+  readonly _keepsFailedTimers?: boolean;
   /** The versions that this node has the code of, both inclusive. */
   readonly oldestVersion: number;
   readonly newestVersion: number;
@@ -99,6 +101,8 @@ export type ServiceStep =
 export type LeaderStep =
   | ServiceStep
   | { readonly kind: 'journal'; readonly version: number }
+  /** From now on, a timer that throws is kept. A release of generation 11 stops at this step. */
+  | { readonly kind: 'keepFailedTimers' }
   /** A `fire` becomes this when some of its timers are skipped. See also `statementLimitStep`. */
   | { readonly kind: 'fireExcept'; readonly timers: readonly number[] };
 
@@ -113,8 +117,17 @@ export const timersSkippedMax = 256;
  * limit. The bytes are written as the number of a timer that no entry has. So an earlier release
  * takes the step for a plain `fire`, and a downgrade stays possible.
  */
-export function statementLimitStep(bytes: number): LeaderStep {
-  return { kind: 'fireExcept', timers: [timersSkippedMax + bytes] };
+export function statementLimitStep(bytes: number, isKeeping = false): LeaderStep {
+  const timers = [timersSkippedMax + bytes, ...(isKeeping ? [timersSkippedMax] : [])];
+  return { kind: 'fireExcept', timers };
+}
+
+/**
+ * Whether a step of a limit also counts as `keepFailedTimers` if it fires a timer. A new leader
+ * appends the limit before it knows whether one is due.
+ */
+export function beginsKeeping(step: LeaderStep): boolean {
+  return step.kind === 'fireExcept' && step.timers[1] === timersSkippedMax;
 }
 
 /** The reverse of `statementLimitStep`; undefined for any other step. */
@@ -134,6 +147,7 @@ export const serviceStepCodec: Codec<LeaderStep> = versioned(
     begin: { version: whole },
     journal: { version: whole },
     fireExcept: { timers: list(whole, timersSkippedMax) },
+    keepFailedTimers: {},
   }),
 );
 
@@ -146,6 +160,6 @@ export function serviceStepOf(entry: {
 }): ServiceStep | undefined {
   if (entry.type !== serviceStepType) return undefined;
   const step = decode(serviceStepCodec, entry.data);
-  if (step.kind === 'fireExcept') return { kind: 'fire' };
+  if (step.kind === 'fireExcept' || step.kind === 'keepFailedTimers') return { kind: 'fire' };
   return step.kind === 'journal' ? { ...step, kind: 'begin' } : step;
 }

@@ -15,7 +15,13 @@ import { platformName } from '../ports/runtime.ts';
 import type { LogIndex, Term } from '../raft/types.ts';
 import { jsonIn } from '../services/data/json-codec.ts';
 import { checkedHeader, firstHeader, type Header } from '../services/service/header.ts';
-import type { Timer, TimerTable } from '../services/service/store.ts';
+import {
+  type FailedTally,
+  neverMs,
+  type Timer,
+  type TimerTable,
+  tallyFailed,
+} from '../services/service/store.ts';
 import { computedIndexes, rebuildIndex, sqliteVersion, usesCLibrary } from './computed-indexes.ts';
 import type { Connection } from './connection.ts';
 import { SqliteJournal } from './journal-table.ts';
@@ -61,6 +67,8 @@ interface UnsavedResult {
 }
 
 const format = 1;
+/** The format once failed timers are kept. Earlier releases would drop them, and refuse it. */
+const formatMax = 2;
 /** Beyond this, the oldest results are dropped although a restart may ask for them. */
 export const resultLimits = { bytesMax: 67_108_864 };
 const resultsCodec = list(record<StoredResult>({ index: whole, bytes: block }), 2 ** 31);
@@ -98,7 +106,11 @@ export function timerRow(timer: Timer): (string | number)[] {
 /** The value for `ownStatements.saveSummary`. */
 export function summaryText(summary: Summary): string {
   const writer = { sqlite: sqliteVersion, platform: platformName(), index: summary.index };
-  return JSON.stringify({ ...summary, writer });
+  return JSON.stringify({
+    ...summary,
+    format: summary.header.keepsFailedTimers ? formatMax : format,
+    writer,
+  });
 }
 
 /** The timers that a version upgrade holds in memory at a time. */
@@ -118,6 +130,8 @@ export class OwnTables {
   #firstTimer: { readonly timer: Timer | undefined } | undefined;
   /** Kept up to date once somebody has asked, because SQLite reads all rows to count them. */
   #timerCount: number | undefined;
+  /** Likewise. */
+  #failedTally: FailedTally | undefined;
 
   /**
    * Creates the tables in an empty database. In one that another SQLite may have written, it builds
@@ -164,6 +178,7 @@ export class OwnTables {
     Object.assign(this.summary, stored, { logId, sums, statementLimit: stored.statementLimit });
     this.#forgetResults();
     this.journal.forgetTally();
+    this.#failedTally = undefined;
     this.#timerCount = undefined;
     this.#firstTimer = undefined;
   }
@@ -179,6 +194,7 @@ export class OwnTables {
   /** Called after a split or merge has added or removed rows of `keyedTables`. */
   recount(): void {
     this.journal.recount();
+    this.#failedTally = undefined;
     this.#timerCount = undefined;
     this.#firstTimer = undefined;
   }
@@ -263,8 +279,28 @@ export class OwnTables {
 
   #timerTable(): TimerTable {
     const connection = this.#connection;
+    const timersWhere = (condition: string, ...values: (string | null)[]): Timer[] =>
+      connection
+        .prepareInternal(`SELECT json FROM _kommander_timers WHERE ${condition}`)
+        .all(...values)
+        .map((row) => JSON.parse(row.json as string) as Timer);
+    const get: TimerTable['get'] = (key, id) => timersWhere('key = ? AND id = ?', key, id)[0];
+    const failureId = "json ->> '$.failure.id'";
+    const failed: TimerTable['failed'] = (id) =>
+      timersWhere(`due_ms = ${neverMs} AND ${failureId} = coalesce(?, ${failureId})`, id ?? null);
     return {
+      get,
+      failed,
+      failedTally: () => {
+        if (this.#failedTally !== undefined) return this.#failedTally;
+        const tally = { count: 0, bytes: 0 };
+        for (const timer of failed()) tallyFailed(tally, timer, 1);
+        this.#failedTally = tally;
+        return tally;
+      },
       set: (timer) => {
+        if (this.#failedTally?.count) tallyFailed(this.#failedTally, get(timer.key, timer.id), -1);
+        if (this.#failedTally) tallyFailed(this.#failedTally, timer, 1);
         this.#firstTimer = undefined;
         const known = connection.prepareInternal(
           'SELECT 1 FROM _kommander_timers WHERE key = ? AND id = ?',
@@ -274,6 +310,7 @@ export class OwnTables {
         connection.prepareInternal(ownStatements.setTimer).run(...timerRow(timer));
       },
       delete: (key, id) => {
+        if (this.#failedTally?.count) tallyFailed(this.#failedTally, get(key, id), -1);
         this.#firstTimer = undefined;
         const { changes } = connection.prepareInternal(ownStatements.deleteTimer).run(key, id);
         if (this.#timerCount !== undefined) this.#timerCount -= Number(changes);
@@ -291,7 +328,7 @@ export class OwnTables {
           const row = connection.prepareInternal(sql).get();
           this.#firstTimer = { timer: row && (JSON.parse(row.json as string) as Timer) };
         }
-        return this.#firstTimer.timer;
+        return this.#firstTimer.timer?.failure ? undefined : this.#firstTimer.timer;
       },
       *all() {
         for (let last: Timer | undefined; ; ) {
@@ -311,7 +348,7 @@ export class OwnTables {
 export function decodeSummary(bytes: Uint8Array): Summary {
   const summary = Object(jsonIn(bytes)) as Summary;
   const { logId, index, sums, journalBytes, resultBytes, forgottenIndex } = summary;
-  if (Number.isInteger(summary.format) && summary.format > format)
+  if (Number.isInteger(summary.format) && summary.format > formatMax)
     throw new UntypedKommanderError('a later release has written this database; use that release', {
       code: 'APPLY_FAILED',
     });

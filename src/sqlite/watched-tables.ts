@@ -41,6 +41,9 @@ export function watchedTables(
     timers: {
       set: (timer) => writing(() => timers.set(timer)),
       delete: (key, id) => writing(() => timers.delete(key, id)),
+      get: (key, id) => reading(() => timers.get(key, id)),
+      failed: (failureId) => reading(() => timers.failed(failureId)),
+      failedTally: () => reading(() => timers.failedTally()),
       first: () => reading(() => timers.first()),
       count: () => reading(() => timers.count()),
       all: () => iterating(timers.all()),

@@ -1,9 +1,25 @@
-// A timer has no caller, so the node tells of its failure.
+// A timer has no caller, so the node tells of its failure, and keeps it for a retry.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { defineMachine } from '../../src/index.ts';
+import { encode } from '../../src/base/codec.ts';
+import { type CommandContext, command, defineMachine } from '../../src/index.ts';
+import { failedMessageOf } from '../../src/node/api/services/messages/failed.ts';
+import {
+  type LeaderStep,
+  serviceStepCodec,
+  serviceStepType,
+  statementLimitStep,
+} from '../../src/ports/service-steps.ts';
+import type { ProposalInput, StateMachine } from '../../src/ports/state-machine.ts';
 import { timerLogLimits } from '../../src/services/service/failed-timers.ts';
+import { callType, encodeCall, encodeRequest } from '../../src/services/service/formats.ts';
+import type { JournalRecord } from '../../src/services/service/store.ts';
+import { dataCodec } from '../../src/services/table/data-codec.ts';
+import { sqlite } from '../../src/sqlite/index.ts';
+import { timestampAt } from '../../src/time/timestamp.ts';
+import { opened } from '../support/backups.ts';
+import { withoutWideWindows } from '../support/earlier-version.ts';
 import { nodeCluster } from '../support/node-cluster.ts';
 
 const sweeper = defineMachine({
@@ -35,10 +51,175 @@ test('a timer that throws or is refused is logged, but not thousands of times, a
     ),
     ['warn,timer-failed,sweep,0,Error: no customer', 'info,timer-refused,sweep,2,PAID'],
   );
-  const [finding] = (await cluster.drive(node.explain())).findings;
-  assert.equal(finding?.cause, 'timer-failed');
+  const { findings } = await cluster.drive(node.explain());
+  assert.deepEqual(findings.map(({ cause }) => cause).sort(), ['messages-failed', 'timer-failed']);
+  const finding = findings.find(({ cause }) => cause === 'timer-failed') ?? assert.fail();
   assert.match(finding.evidence.join(), /2 times, last sweep at index \d+: Error: no customer/);
   await cluster.drive(plan(Array.from({ length: 20 }, (_, at) => `order ${at}`)));
   await cluster.run(100);
   assert.equal(logged().length, timerLogLimits.textsMax);
+});
+
+for (const obstacle of ['a hold', 'an earlier release'])
+  test(`with ${obstacle}, each timer that throws is logged and none is kept`, async () => {
+    await using cluster = nodeCluster({ settings: { stateMachine: sweeper } });
+    const transport = withoutWideWindows(cluster.network.transport());
+    await cluster.open('c', obstacle === 'a hold' ? { holdGeneration: 11 } : { transport });
+    await cluster.open('b');
+    const node = await cluster.open('a');
+    await cluster.makeLeader('a');
+    const outcome = async () => {
+      await cluster.drive(node.service(sweeper).plan(['bug', 'bug']));
+      await cluster.run(100);
+      const { features } = await cluster.drive(node.upgradeStatus());
+      const isUsed = features.some((it) => it.name === 'failedTimers' && it.state === 'inUse');
+      return [isUsed, (await cluster.drive(node.failedMessages(sweeper))).length];
+    };
+    assert.deepEqual(await outcome(), [false, 0]);
+    assert.equal(cluster.seat('a').observed.filter((it) => it.fields.isKept === false).length, 2);
+    await cluster.close('c');
+    await cluster.open('c');
+    await cluster.run(500);
+    assert.deepEqual(await outcome(), [true, 2]);
+  });
+
+const set = (_: object, id: string, { setTimer }: CommandContext): void =>
+  setTimer(id, { afterMs: 0 }, 'ring', id);
+function ring(): void {
+  throw new Error('a bug');
+}
+const states: Record<string, () => object> = {
+  memory: () => ({}),
+  SQLite: sqlite({ schema: 'CREATE TABLE t (a)' }),
+};
+
+for (const [kind, initial] of Object.entries(states)) {
+  const first = defineMachine({
+    initial,
+    commands: { set, ring },
+    journal: { keptBytes: 1_024, bytesMax: 1_024 },
+  });
+
+  test(`the failed timers in ${kind} have a bound, which refuses no command`, async () => {
+    await using cluster = await opened({ nodes: 1, settings: { stateMachine: first } });
+    const listedAfter = async (ids: string) => {
+      for (const id of ids) {
+        await cluster.drive(cluster.node('a').service(first).set(id));
+        await cluster.run(30);
+      }
+      return await cluster.drive(cluster.node('a').failedMessages(first));
+    };
+    const idsAfter = async (ids: string) => (await listedAfter(ids)).map((it) => it.timer).join('');
+    assert.equal(await idsAfter('abcdea'), 'bcda');
+    await cluster.drive(cluster.node('a').checkpoint(1));
+    const node = await cluster.restart('a');
+    const [oldest] = await listedAfter('f');
+    assert.match(JSON.stringify(await cluster.drive(node.explain())), /no room to keep more/);
+    await cluster.drive(node.removeFailedMessage(first, oldest?.id ?? ''));
+    assert.equal(await idsAfter('gh'), 'cdag');
+  });
+
+  test(`failed timers in ${kind} are migrated, and hold up no switch`, async () => {
+    const second = defineMachine({
+      initial,
+      version: 2,
+      previous: first,
+      commands: { chime() {} },
+      migrateTimer({ id }) {
+        if (id === 'a') throw new Error('unexpected');
+        return id === 'b' ? 'cancel' : { command: 'chime', input: id };
+      },
+    });
+    await using cluster = await opened({ nodes: 1, settings: { stateMachine: first } });
+    for (const id of 'abc') await cluster.drive(cluster.node('a').service(first).set(id));
+    await cluster.run(50);
+    const node = await cluster.restart('a', { stateMachine: second });
+    await cluster.drive(node.service(second).chime());
+    for (const expected of [['chime', 'ring'], ['ring']]) {
+      const listed = await cluster.drive(node.failedMessages(second));
+      assert.deepEqual(listed.map((it) => it.command).sort(), expected);
+      for (const { id } of listed) await cluster.drive(node.retryFailedMessage(second, id));
+      await cluster.run(50);
+    }
+  });
+}
+
+/** Applies entries one by one, in orders that a node produces only in a race. */
+function logOf(machine: StateMachine) {
+  let index = 0;
+  const apply = (input: ProposalInput) =>
+    void machine.apply([
+      {
+        ...input,
+        partitionId: 1,
+        index: ++index,
+        term: 1,
+        timestamp: timestampAt(1.8e12 + index),
+        restored: false,
+      },
+    ]);
+  const callOf = (name: string, input: unknown, key = '') => ({
+    name,
+    key,
+    firstVersion: 1,
+    lastVersion: 1,
+    inputs: [input],
+  });
+  return {
+    call: (...given: Parameters<typeof callOf>) =>
+      apply({ type: callType, data: encodeCall(callOf(...given)) }),
+    step: (step: LeaderStep) =>
+      apply({ type: serviceStepType, data: encode(serviceStepCodec, step) }),
+    isDue: async () => (await machine.agenda?.())?.dueMs !== undefined,
+    async listed() {
+      const request = encodeRequest(callOf('_failed', { consumer: '_messages', limit: 9 }), 0);
+      const answer = dataCodec.decode((await machine.query?.(request)) ?? assert.fail());
+      return (answer as [number, JournalRecord[]])[1].map(failedMessageOf);
+    },
+  };
+}
+
+const ofKey = { key: (_: string) => 'k' };
+const ringer = defineMachine({
+  initial: () => ({}),
+  commands: { set, ring, setOfKey: command(ofKey, set) },
+});
+
+test('the steps of earlier releases keep no timer, but the first limit of a new leader does', async () => {
+  const log = logOf(ringer());
+  for (const [step, count] of [
+    [{ kind: 'fire' }, 0],
+    [statementLimitStep(9), 0],
+    [statementLimitStep(9, true), 1],
+  ] as const) {
+    log.call('set', 'a');
+    log.step(step);
+    assert.equal((await log.listed()).length, count);
+  }
+});
+
+test('a late retry or removal leaves a timer alone that was set again', async () => {
+  const log = logOf(ringer());
+  log.call('set', 'a');
+  log.step(statementLimitStep(9, true));
+  const failureId = (await log.listed())[0]?.id;
+  const step = { kind: 'settleTimer', name: '_messages', key: '', timer: 'a', failureId };
+  log.call('set', 'a');
+  log.call('_consumer', { ...step, isRetried: false });
+  assert.equal(await log.isDue(), true);
+  log.step({ kind: 'fire' });
+  log.call('_consumer', { ...step, isRetried: true });
+  assert.equal(await log.isDue(), false);
+});
+
+test('a failed timer that gets a key replaces no pending timer of that key', async () => {
+  const commands = { ring: command(ofKey, ring) };
+  const log = logOf(
+    defineMachine({ initial: () => ({}), version: 2, previous: ringer, commands })(),
+  );
+  log.call('set', 'a');
+  log.step(statementLimitStep(9, true));
+  log.call('setOfKey', 'a', 'k');
+  log.step({ kind: 'switch', version: 2 });
+  assert.equal(await log.isDue(), true);
 });

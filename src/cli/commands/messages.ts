@@ -13,7 +13,7 @@ import { cutToFit, tableText } from '../terminal/table.ts';
 export function addMessageCommands(program: Command): void {
   const group = addClusterCommand(program, {
     name: 'messages',
-    summary: 'manage failed messages (dead letters)',
+    summary: 'manage failed messages and timers (dead letters)',
     examples: { 'See what has failed': 'kommander messages list wallet' },
   });
   const addSubcommand = (name: string, summary: string, exampleArguments = ''): Command =>
@@ -23,7 +23,7 @@ export function addMessageCommands(program: Command): void {
       examples: { 'In the service wallet': `kommander messages ${name} wallet${exampleArguments}` },
     }).argument('<SERVICE>', 'the service in which they have failed');
 
-  addSubcommand('list', 'print failed messages')
+  addSubcommand('list', 'print failed messages and timers')
     .option('--limit <N>', 'how many, up to 1000', '100')
     .action(async (service: string, flags: { readonly limit: string }, command: Command) => {
       const body = { service, limit: countIn('--limit', flags.limit, 1) };
@@ -34,8 +34,8 @@ export function addMessageCommands(program: Command): void {
     });
 
   for (const [name, summary] of [
-    ['retry', 'run a failed message again'],
-    ['remove', 'delete a failed message'],
+    ['retry', 'run a failed message or timer again'],
+    ['remove', 'delete a failed message or timer'],
   ] as const) {
     const subcommand = addSubcommand(name, summary, ' 3-1mpdw29-7').argument('<ID>');
     subcommand.action(async (service: string, id: string) => {
@@ -54,11 +54,11 @@ export function addMessageCommands(program: Command): void {
 
 function tableOf({ messages }: FailedMessagesJson): string {
   if (messages.length === 0) return 'no failed messages\n';
-  const rows = messages.map(({ id, command, key, from, refusal, input }) => [
+  const rows = messages.map(({ id, command, key, from, timer, refusal, input }) => [
     id,
     command,
     key || '-',
-    `${from.service} ${from.key}`,
+    timer === undefined ? `${from.service} ${from.key}` : `timer ${timer}`,
     refusal.details === undefined ? refusal.code : `${refusal.code} ${shortJson(refusal.details)}`,
     shortJson(input),
   ]);

@@ -49,12 +49,17 @@ export function failedMessagesPage(service: string, query: Query): Page<Listed<F
     noun: 'message',
     title: 'Failed messages',
     requestFields: { service },
-    retryEffect: 'The command of a message runs again. If it fails again, it returns to this list.',
+    retryEffect:
+      'The command of a message or timer runs again. If it fails again, it returns to this list.',
     nameOf: ({ command, key }) => `${command} ${key}`.trim(),
     columns: [
       { title: 'Command', style: 'name', cell: ({ command }) => command },
       { title: 'Key', cell: ({ key }) => key || undefined },
-      { title: 'From', cell: ({ from }) => html`${from.service} <small>${from.key}</small>` },
+      {
+        title: 'From',
+        cell: ({ from, timer }) =>
+          html`${timer === undefined ? from.service : 'timer'} <small>${timer ?? from.key}</small>`,
+      },
       {
         title: 'Input',
         style: 'text',

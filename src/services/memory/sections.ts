@@ -9,13 +9,19 @@ import type { Steps } from '../data/steps.ts';
 
 /** How such a snapshot begins. */
 export const sectionsMagic: Uint8Array = utf8Bytes('kommander service 1\n');
+/** Once failed timers are kept. Earlier releases would drop them, and refuse this snapshot. */
+const laterMagic = utf8Bytes('kommander service 2\n');
 const lengthBytes = 4;
 
 /** An encoded state, whole or in chunks, as a `StateStore` gives it. It is never asynchronous. */
 export type Pieces = Uint8Array | Iterable<Uint8Array>;
 
-export function* encodeSections(libraryData: Pieces, applicationState: () => Pieces): Steps {
-  yield sectionsMagic;
+export function* encodeSections(
+  libraryData: Pieces,
+  applicationState: () => Pieces,
+  keepsFailedTimers = false,
+): Steps {
+  yield keepsFailedTimers ? laterMagic : sectionsMagic;
   for (const piece of piecesOf(libraryData)) {
     if (piece.byteLength > 0) yield lengthPrefixOf(piece.byteLength);
     yield piece;
@@ -48,7 +54,7 @@ export interface Sections {
 export async function readSections(data: SnapshotData): Promise<Sections> {
   const source = new SectionReader(data);
   const head = await source.readExactly(Math.min(sectionsMagic.byteLength, data.byteLength));
-  const isService = head.equals(sectionsMagic);
+  const isService = head.equals(sectionsMagic) || head.equals(laterMagic);
   if (!isService) source.putBack(head);
   async function* chunks(): AsyncIterable<Uint8Array> {
     for (;;) {

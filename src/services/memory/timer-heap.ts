@@ -3,7 +3,7 @@
 
 import { growthBytesOf } from '../data/growth.ts';
 import { pause, type Steps, stepWork } from '../data/steps.ts';
-import type { Timer, TimerTable } from '../service/store.ts';
+import { type FailedTally, type Timer, type TimerTable, tallyFailed } from '../service/store.ts';
 
 /** Invariant: `heap[timer.at] === timer`. */
 export interface HeapTimer extends Timer {
@@ -13,6 +13,8 @@ export interface HeapTimer extends Timer {
 export class TimerHeap implements TimerTable {
   readonly heap: HeapTimer[];
   readonly #bySlot = new Map<string, HeapTimer>();
+  readonly #failed = new Set<Timer>();
+  readonly #tally = { count: 0, bytes: 0 };
 
   /** A heap that is not empty needs `buildIndex`. */
   constructor(heap: HeapTimer[] = []) {
@@ -22,6 +24,7 @@ export class TimerHeap implements TimerTable {
   *buildIndex(): Steps {
     for (const timer of this.heap) {
       this.#bySlot.set(slotOf(timer.key, timer.id), timer);
+      if (timer.failure) this.#noteFailed(timer, 1);
       if (this.#bySlot.size % stepWork === 0) yield pause;
     }
   }
@@ -31,10 +34,14 @@ export class TimerHeap implements TimerTable {
     return growthBytesOf(this.#bySlot, commandCount);
   }
 
-  set({ key, id, dueMs, command, input }: Timer): void {
+  set({ key, id, dueMs, command, input, failure }: Timer): void {
     const slot = slotOf(key, id);
-    const at = this.#bySlot.get(slot)?.at ?? this.heap.length;
+    const former = this.#bySlot.get(slot);
+    const at = former?.at ?? this.heap.length;
     const timer = { key, id, dueMs, command, input, at };
+    if (former?.failure) this.#noteFailed(former, -1);
+    // Other timers must not have the field, because their digest is that of earlier releases.
+    if (failure) this.#noteFailed(Object.assign(timer, { failure }), 1);
     this.#bySlot.set(slot, timer);
     this.#settle(timer, at);
   }
@@ -44,12 +51,27 @@ export class TimerHeap implements TimerTable {
     const timer = this.#bySlot.get(slot);
     if (timer === undefined) return;
     this.#bySlot.delete(slot);
+    if (timer.failure) this.#noteFailed(timer, -1);
     const last = this.heap.pop() as HeapTimer;
     if (last !== timer) this.#settle(last, timer.at);
   }
 
   first(): Timer | undefined {
-    return this.heap[0];
+    return this.heap[0]?.failure ? undefined : this.heap[0];
+  }
+
+  get(key: string, id: string): Timer | undefined {
+    return this.#bySlot.get(slotOf(key, id));
+  }
+
+  failed(failureId?: string): Timer[] {
+    return [...this.#failed].filter(
+      (it) => failureId === undefined || it.failure?.id === failureId,
+    );
+  }
+
+  failedTally(): FailedTally {
+    return this.#tally;
   }
 
   count(): number {
@@ -58,6 +80,12 @@ export class TimerHeap implements TimerTable {
 
   all(): Iterable<Timer> {
     return this.heap.slice();
+  }
+
+  #noteFailed(timer: Timer, sign: 1 | -1): void {
+    if (sign > 0) this.#failed.add(timer);
+    else this.#failed.delete(timer);
+    tallyFailed(this.#tally, timer, sign);
   }
 
   /** Puts a timer into the free position `from`, and moves it up or down to where it belongs. */

@@ -50,6 +50,10 @@ export function agendaOf(replica: Replica): Agenda {
     ...(workflowsKey in versions.newest.definition && { isWorkflows: true }),
     ...(header.imports !== undefined && { hasImports: true }),
     ...(header.hasImportCycles && { hasImportCycles: true }),
+    ...(!definition.builtIn &&
+      !(workflowsKey in newest.definition) && {
+        _keepsFailedTimers: header.keepsFailedTimers === true,
+      }),
     dueMs: dueMs && stampMsFor(header, dueMs),
     correctedBeforeMs: correctedBeforeMs(header),
     ...(!version.isPlain && !definition.builtIn && { journal: journalStage(replica, version) }),

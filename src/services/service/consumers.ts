@@ -31,6 +31,7 @@ import {
   type RunnerWrite,
   retryOrRemoveFailed,
 } from './deliveries.ts';
+import { settleTimer, type TimerSettlement } from './failed-timers.ts';
 import { isKey } from './formats.ts';
 import { trimJournal } from './journal.ts';
 import {
@@ -71,6 +72,7 @@ export type ConsumerStep = { readonly name: string } & (
   | ({ readonly kind: 'exchange' } & RunnerWrite)
   /** Retries or removes a record that has failed permanently. */
   | ({ readonly kind: 'settle'; readonly isRetried: boolean } & RecordPosition)
+  | ({ readonly kind: 'settleTimer' } & TimerSettlement)
 );
 
 /** The steps that only an upgraded journal (a format that earlier releases cannot read) accepts. */
@@ -89,6 +91,7 @@ export function applyConsumerStep(context: EntryContext, step: unknown): Failure
   const { store, version } = context;
   if (needsUpgradedJournal(store, step) || !isStep(step))
     return invalid('the step of a consumer is not valid');
+  if (step.kind === 'settleTimer') return void settleTimer(store, step);
   const { marks } = store.header;
   const consumer = consumerIn(marks, step.name);
   // A failed record can be retried only for a consumer that is no hold, or if it is a failed
@@ -171,6 +174,10 @@ function isStep(value: unknown): value is ConsumerStep {
     return step.guarded === undefined || isListOf(step.guarded, isReadKind);
   if (step.kind === 'settle')
     return isWhole(step.position) && isKey(step.key) && typeof step.isRetried === 'boolean';
+  if (step.kind === 'settleTimer')
+    return (
+      [step.key, step.timer, step.failureId].every(isKey) && typeof step.isRetried === 'boolean'
+    );
   if (typeof step.runner !== 'string' || step.runner.length > 1_024) return false;
   if (step.kind === 'acknowledge') return isSpans(step.positions);
   if (!isWhole(step.leaseMs) || step.leaseMs > leaseMsMax) return false;

@@ -19,6 +19,7 @@ import {
   spansWithin,
 } from '../../base/hash-spans.ts';
 import type { CommandEntry } from '../definition.ts';
+import { failedTimerRecords } from './failed-timers.ts';
 import { isKey } from './formats.ts';
 import { addRecord, journalBoundsOf } from './journal.ts';
 import {
@@ -29,6 +30,7 @@ import {
   type LostDelivery,
   type PositionRange,
 } from './journal-watermarks.ts';
+import { failedName } from './message-formats.ts';
 import type { JournalRecord, ServiceStore } from './store.ts';
 import type { Version } from './versions.ts';
 
@@ -65,6 +67,8 @@ interface DeliveryFailure {
 /** The data of a record of the kind `failed`, as JSON. */
 export interface Failed extends DeliveryFailure {
   readonly record: Pick<JournalRecord, 'kind' | 'name' | 'timeMs' | 'data'>;
+  /** The id of a failed timer, which is only listed in this form. */
+  readonly timer?: string;
 }
 
 /**
@@ -220,11 +224,21 @@ export interface FailedRequest {
 const listedLengthMax = 1_048_576;
 
 /** The oldest records that have failed permanently. The request may come from any client. */
-export function failedRecords({ journal }: ServiceStore, request: unknown): JournalRecord[] {
-  const { consumer, limit, id } = Object(request) as FailedRequest;
+export function failedRecords(store: ServiceStore, given: unknown): JournalRecord[] {
+  const request = Object(given) as FailedRequest;
+  const { consumer, id } = request;
+  const hasTimers = consumer === failedName && (id === undefined || isKey(id));
+  const timers = hasTimers ? failedTimerRecords(store, id) : [];
+  return [store.journal.recordsAfter(0, 'failed'), timers].flatMap((all) => firstOf(all, request));
+}
+
+function firstOf(
+  all: Iterable<JournalRecord>,
+  { consumer, limit, id }: FailedRequest,
+): JournalRecord[] {
   const records: JournalRecord[] = [];
   let length = 0;
-  for (const record of journal.recordsAfter(0, 'failed')) {
+  for (const record of all) {
     if (record.name !== consumer) continue;
     if (id !== undefined && (JSON.parse(record.data) as Failed).id !== id) continue;
     length += record.data.length;

@@ -34,6 +34,8 @@ export interface Header extends LogTime {
    * refer to each other), which releases of feature generation 8 would refuse.
    */
   hasImportCycles?: true;
+  /** Absent while a timer that throws is dropped, as in releases up to feature generation 11. */
+  keepsFailedTimers?: true;
   /**
    * The id of the bundled (frozen) code that has applied the last entry. A merge clears it until
    * the next entry.
@@ -86,9 +88,17 @@ export function mergedHeader(
     imports: mergedImportMarks(target.imports, source.imports),
     ...((target.hasImportCycles ?? source.hasImportCycles) && { hasImportCycles: true as const }),
   };
+  const keepsFailedTimers = target.keepsFailedTimers ?? source.keepsFailedTimers;
   const marks = mergedMarks(target.marks, source.marks, merge);
   return {
-    header: { version, ...time, marks, ...messages, ...imports },
+    header: {
+      version,
+      ...time,
+      marks,
+      ...messages,
+      ...imports,
+      ...(keepsFailedTimers && { keepsFailedTimers }),
+    },
     delaysMs: [time.timeMs - targetTime.timeMs, time.timeMs - sourceTime.timeMs],
   };
 }

@@ -25,6 +25,9 @@ function soundStore() {
   addConsumer(header.marks, consumer('mails'));
   const pending = [timer('one', 5), timer('two', 7)];
   const timers: TimerTable = {
+    get: () => undefined,
+    failed: () => [],
+    failedTally: () => ({ count: 0, bytes: 0 }),
     set() {},
     delete() {},
     count: () => 0,

@@ -8,7 +8,7 @@ import { assert } from '../../base/assert.ts';
 import { recordBytes } from './journal.ts';
 import { JournalTally, type RecordKind } from './journal-tally.ts';
 import { gapCountMax, isJournalUpgraded, isMarks, type Marks } from './journal-watermarks.ts';
-import type { ServiceStore } from './store.ts';
+import { neverMs, type ServiceStore, tallyFailed } from './store.ts';
 
 type CheckedStore = Pick<ServiceStore, 'header' | 'journal' | 'timers'>;
 
@@ -82,13 +82,20 @@ function checkJournal({ header: { marks, timeMs }, journal }: CheckedStore): voi
 }
 
 function checkTimers({ timers }: CheckedStore): void {
-  let firstMs: number | undefined;
+  let firstMs = neverMs;
   const names = new Set<string>();
-  for (const { key, id, dueMs } of timers.all()) {
+  const unseen = { ...timers.failedTally() };
+  for (const timer of timers.all()) {
+    const { key, id, dueMs } = timer;
+    tallyFailed(unseen, timer, -1);
     const name = JSON.stringify([key, id]);
     assert(!names.has(name), 'Invariant: a key has one timer with each id');
     names.add(name);
-    firstMs = Math.min(firstMs ?? dueMs, dueMs);
+    firstMs = Math.min(firstMs, dueMs);
   }
-  assert(timers.first()?.dueMs === firstMs, 'Invariant: the first timer is the earliest');
+  assert(
+    (timers.first()?.dueMs ?? neverMs) === firstMs,
+    'Invariant: the first timer is the earliest',
+  );
+  assert(unseen.count === 0 && unseen.bytes === 0, 'Invariant: the tally counts the failed timers');
 }

@@ -10,6 +10,7 @@ import type { Operation } from '../commands/operations.ts';
 import { parsed, type Schema } from '../commands/schema.ts';
 import { reasonOf } from '../commands/thrown.ts';
 import { keyOf } from './calls.ts';
+import { isExhaustion } from './commands.ts';
 import { decodeValue, encodeValue } from './formats.ts';
 import type { Timer, TimerTable } from './store.ts';
 import { formerVersionOf, type Version, type Versions, versionsBetween } from './versions.ts';
@@ -28,7 +29,7 @@ export function migrateTimers(versions: Versions, timers: TimerTable, { from, to
   for (const version of steps) {
     if ((version.definition.migrateTimer ?? version.cancelled) !== undefined)
       for (const timer of timers.all()) {
-        const next = migratedTimer(version, timer);
+        const next = (timer.failure ? migratedFailedTimer : migratedTimer)(version, timer);
         if (next === undefined) timers.delete(timer.key, timer.id);
         else if (next !== timer) timers.set(next);
       }
@@ -53,7 +54,8 @@ function assignTimerKeys({ commands }: Version, timers: TimerTable): void {
     const key = operation === undefined ? '' : keyFor(operation, timer);
     if (key === '') continue;
     timers.delete(timer.key, timer.id);
-    timers.set({ ...timer, key });
+    // A failed timer must not replace one that the program has set.
+    if (!timer.failure || !timers.get(key, timer.id)) timers.set({ ...timer, key });
   }
 }
 
@@ -78,6 +80,8 @@ export async function checkTimers(
   let count = 0;
   for (const original of timers.all()) {
     if (++count % checkedPerTurn === 0) await nextTurn(clock);
+    // A failed timer would hold up the very rollback or correction that it calls for.
+    if (original.failure) continue;
     let timer: Timer | undefined = original;
     for (const version of steps) {
       timer &&= migratedTimer(version, timer);
@@ -92,6 +96,17 @@ export async function checkTimers(
         `the timer "${original.id}" of the key "${original.key}" ${problem}; ${advice}`,
       );
     }
+  }
+}
+
+/** No dry run has tried this timer, so it stays as it is if `migrateTimer` throws. */
+function migratedFailedTimer(version: Version, timer: Timer): Timer | undefined {
+  try {
+    const next = migratedTimer(version, timer);
+    return next && { ...timer, ...next };
+  } catch (error) {
+    if (isExhaustion(error)) throw error;
+    return timer;
   }
 }
 

@@ -109,6 +109,7 @@ test('the status names the generation of each node, and who holds each feature b
       'statementLimits bcde',
       'workflows4 bcde',
       'workflows5 bcde',
+      'failedTimers bcde',
       'snapshotWindows bcde',
     ],
   );
@@ -136,6 +137,7 @@ test('the status names every feature whose first use would end the way back', as
       'builds',
       'workflows4',
       'workflows5',
+      'failedTimers',
     ],
   );
 });
@@ -268,6 +270,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'statementLimits c:hold',
     'workflows4 c:hold',
     'workflows5 c:hold',
+    'failedTimers c:hold',
   ]);
   assert.deepEqual([status.wayBack.generation, status.nodes[2]?.holdGeneration], [1, 1]);
 
@@ -296,6 +299,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'statementLimits c:hold',
     'workflows4 c:hold',
     'workflows5 c:hold',
+    'failedTimers c:hold',
   ]);
 });
 

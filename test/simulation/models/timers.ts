@@ -1,13 +1,28 @@
 // Timers of a service. Commands set, replace and cancel them, and note in the state what must
 // happen. A timer's own command compares what it meets with these notes, and at the end no note may
-// be left.
+// be left. While a key is broken, its timers throw. They must then be listed, until an operator
+// retries or removes them, or a command sets or cancels them.
 
 import { standstillMsMax } from '../../../src/base/log-time.ts';
-import { type CommandContext, command, defineMachine, query } from '../../../src/index.ts';
+import {
+  type CommandContext,
+  command,
+  defineMachine,
+  type FailedMessage,
+  query,
+} from '../../../src/index.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
+import { consumerCall } from '../../../src/services/service/consumers.ts';
+import { decodeCall } from '../../../src/services/service/formats.ts';
 import { type Database, sqlite } from '../../../src/sqlite/index.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
-import { type Model, type ModelProcess, type ModelRun, within } from './support/model.ts';
+import {
+  type Model,
+  type ModelClient,
+  type ModelProcess,
+  type ModelRun,
+  within,
+} from './support/model.ts';
 import { serviceParts } from './support/service-model.ts';
 
 const counters = {
@@ -15,6 +30,9 @@ const counters = {
   replaced: 'a pending timer was replaced',
   cancelled: 'a pending timer was cancelled',
   refused: 'a command set a timer and was then refused',
+  retried: 'a failed timer was retried during the faults',
+  removed: 'a failed timer was removed',
+  listed: 'a failed timer was listed at the end',
   sqlite: 'runs with the state in SQLite',
 } as const;
 type Run = ModelRun<keyof typeof counters>;
@@ -35,6 +53,7 @@ interface Notes {
   timeMs: number;
   firedCount: number;
   faults: string[];
+  isBroken?: boolean;
 }
 
 /** The notes of all keys, as a kind of state keeps them. */
@@ -87,6 +106,12 @@ function alarms<State extends object>(keeping: Keeping<State>) {
     commands: {
       set: noting(set),
       ring: noting(ring),
+      damage: noting((notes) => {
+        notes.isBroken = true;
+      }),
+      mend: noting((notes) => {
+        notes.isBroken = false;
+      }),
       cancel: noting((notes, { id }, { cancelTimer }) => {
         cancelTimer(id);
         return id in notes.pending && delete notes.pending[id];
@@ -112,12 +137,18 @@ function set(notes: Notes, alarm: Alarm, { setTimer, timeMs }: CommandContext): 
 
 function ring(notes: Notes, alarm: Alarm, context: CommandContext): void {
   const { id, serial, repeats } = alarm;
+  if (isRefused(serial)) context.refuse('NO');
+  if (notes.isBroken) throw new Error('the key is broken');
   const expected = notes.pending[id];
   if (expected?.serial !== serial) notes.faults.push(`${serial} fired, but was not pending`);
   else if (context.timeMs < expected.dueMs) notes.faults.push(`${serial} fired early`);
   delete notes.pending[id];
   notes.firedCount += 1;
   if (repeats > 0) set(notes, { ...alarm, repeats: repeats - 1 }, context);
+}
+
+function isRefused(serial: number): boolean {
+  return serial % 11 === 0;
 }
 
 const keyCount = 12;
@@ -131,10 +162,16 @@ export const model: Model<StateMachine, keyof typeof counters> = {
     if (isInSqlite) run.count('sqlite');
     const service = alarms<object>(isInSqlite ? inSqlite : inMemory);
     let serial = 0;
+    const operator: Operator = { service, seen: [], removed: new Set() };
     return {
       ...serviceParts(() => service),
+      keyOf({ data }) {
+        const { name, key } = decodeCall(data);
+        return name === consumerCall ? undefined : key;
+      },
       async client(client) {
         const { random } = client;
+        if (random.below(4) === 0) return await operate(run, client, operator);
         const alarm = {
           key: run.key(random.below(keyCount)),
           id: oneOf(random, ['one', 'two', 'three']),
@@ -142,20 +179,53 @@ export const model: Model<StateMachine, keyof typeof counters> = {
           afterMs: oneOf(random, [0, 30, 300, afterMsMax]),
           repeats: oneOf(random, [0, 0, 1]),
         };
-        const name = oneOf(random, ['set', 'set', 'set', 'cancel', 'fail'] as const);
+        const name = oneOf(random, [
+          'set',
+          'set',
+          'set',
+          'set',
+          'cancel',
+          'fail',
+          'damage',
+          'mend',
+        ] as const);
         const answer = await client.call<unknown>(({ node }) => node.service(service)[name](alarm));
         if (answer.kind === 'done' && answer.value)
           run.count(name === 'set' ? 'replaced' : 'cancelled');
         if (answer.kind === 'failed' && answer.error.code === 'COMMAND_REFUSED')
           run.count('refused');
       },
-      finish: (processes) =>
-        checkAllFired(run, oneOf(run.random, processes), (node, key) =>
-          node.service(service).notes(key),
-        ),
+      finish: (processes) => checkAllFired(run, oneOf(run.random, processes), operator),
     };
   },
 };
+
+interface Operator {
+  readonly service: ReturnType<typeof alarms<object>>;
+  /** What was listed lately. Much of it is out of date, and its retry must do nothing. */
+  seen: readonly FailedMessage[];
+  /** The serials of the timers that may have been removed. */
+  readonly removed: Set<number>;
+}
+
+async function operate(run: Run, client: ModelClient, operator: Operator): Promise<void> {
+  const { service, removed } = operator;
+  const listed = await client.call(({ node }) => node.failedMessages(service));
+  if (listed.kind === 'done') operator.seen = [...operator.seen.slice(-3), ...listed.value];
+  if (operator.seen.length === 0) return;
+  const { id, input } = oneOf(client.random, operator.seen);
+  const isRemoved = client.random.below(5) === 0;
+  if (isRemoved) removed.add((input as Alarm).serial);
+  const method = isRemoved ? 'removeFailedMessage' : 'retryFailedMessage';
+  const isRaced = client.random.below(3) === 0;
+  const later = { ...(input as Alarm), serial: -(input as Alarm).serial, afterMs: afterMsMax };
+  const answer = await client.call(async ({ node }) => {
+    // The program may set the timer between the look-up of a retry and its entry.
+    const settling = node[method](service, id);
+    return (await Promise.all([settling, isRaced && node.service(service).set(later)]))[0];
+  });
+  if (answer.kind === 'done' && answer.value) run.count(isRemoved ? 'removed' : 'retried');
+}
 
 /** The time may stand still for a minute after a clock was corrected. */
 const patienceMs = 2 * afterMsMax + standstillMsMax + 10_000;
@@ -163,22 +233,48 @@ const patienceMs = 2 * afterMsMax + standstillMsMax + 10_000;
 async function checkAllFired(
   run: Run,
   process: ModelProcess,
-  ask: (node: ModelProcess['node'], key: string) => Promise<Notes | undefined>,
+  { service, removed }: Operator,
 ): Promise<void> {
+  const { node } = process;
   const endMs = run.nowMs() + patienceMs;
+  /** Waits until each timer of the key has fired, was refused or removed, or is listed. */
+  async function settled(key: string) {
+    for (; ; await run.sleep(250)) {
+      const all = await within(process, () => node.failedMessages(service));
+      const listed = all?.filter((it) => it.key === key) ?? [];
+      const serials = listed.map(({ input }) => (input as Alarm).serial);
+      const notes = await within(process, () => node.service(service).notes(key));
+      const pending = Object.values(notes?.pending ?? {}).flatMap(({ serial }) =>
+        isRefused(serial) ? [] : serial,
+      );
+      const isSettled = pending.every((it) => serials.includes(it) || removed.has(it));
+      if (!isSettled && run.nowMs() < endMs) continue;
+      const what = (): string => `${key} has ${JSON.stringify({ notes, listed })}`;
+      run.check(
+        !notes?.faults.length,
+        'A timer fires once, not early, and only while it is set',
+        what,
+      );
+      run.check(isSettled, 'Every timer that stays set fires', what);
+      run.check(
+        serials.every((it) => pending.includes(it)),
+        'A timer that has fired, or was refused, replaced or cancelled, is not listed',
+        what,
+      );
+      return { notes, listed, what };
+    }
+  }
   for (let number = 0; number < keyCount; number++) {
     const key = run.key(number);
-    const read = () => within(process, () => ask(process.node, key));
-    let notes = await read();
-    const isPending = (): boolean => Object.keys(notes?.pending ?? {}).length > 0;
-    for (; isPending() && run.nowMs() < endMs; notes = await read()) await run.sleep(250);
-    const what = (): string => `${key} has ${JSON.stringify(notes)}`;
-    run.check(
-      !notes?.faults.length,
-      'A timer fires once, not early, and only while it is set',
-      what,
-    );
-    run.check(!isPending(), 'Every timer that stays set fires', what);
+    await within(process, () => node.service(service).mend({ key } as Alarm));
+    for (const { id } of (await settled(key)).listed) {
+      run.count('listed');
+      await within(process, () => node.retryFailedMessage(service, id));
+    }
+  }
+  for (let number = 0; number < keyCount; number++) {
+    const { notes, listed, what } = await settled(run.key(number));
+    run.check(listed.length === 0, 'A retried timer fires', what);
     for (let count = 0; count < (notes?.firedCount ?? 0); count++) run.count('fired');
   }
 }

@@ -144,10 +144,10 @@ function timerFindings(reports: readonly ServiceReport[], wallMs: number): Findi
       cause: 'timer-failed',
       severity: 'warning',
       ...partitionFields([...recent.keys()]),
-      summary: `the command of a timer has thrown in ${partitionsText([...recent.keys()])}; that timer does not fire again`,
+      summary: `the command of a timer has thrown in ${partitionsText([...recent.keys()])}; that timer does not fire again by itself`,
       evidence: few(lines),
       nextStep:
-        'Find its key and id in the log event timer-failed, correct the cause, and call the command yourself or set the timer again.',
+        'Correct the cause. Then find the timers with `kommander messages list SERVICE`, and retry or remove them. The log event timer-failed names each one that was not kept, for lack of room or during an upgrade: call its command yourself.',
     },
   ];
 }

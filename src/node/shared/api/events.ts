@@ -166,9 +166,11 @@ export type FailedEvent<Service extends AnyService> = Delivery<Service, true> & 
   readonly failedAtMs: number;
 };
 
-/** A message that has failed without an `onRefusal`, or an `onRefusal` that has failed. */
+/** A message that has failed without an `onRefusal`, an `onRefusal` that has failed, or a timer. */
 export interface FailedMessage {
   readonly id: string;
+  /** Only for a timer whose command has thrown: its id. `from.service` is then empty. */
+  readonly timer?: string;
   readonly from: { readonly service: string; readonly key: string };
   readonly key: string;
   readonly command: string;
@@ -247,7 +249,7 @@ export interface EventMethods {
     id: string,
     options?: WaitOptions,
   ): Promise<boolean>;
-  /** The messages that have failed in this service, with the order and limits of `failedEvents`. */
+  /** The failed messages and timers of a service, with the order and limits of `failedEvents`. */
   failedMessages(
     machine: AnyService,
     options?: WaitOptions & { readonly limit?: number },

@@ -6,6 +6,7 @@ import { thresholds } from '../../../base/thresholds.ts';
 import { durationText } from '../../../base/wording.ts';
 import type { AnyDefinition } from '../../definition.ts';
 import type { Health, MachineFinding } from '../../health.ts';
+import { journalBoundsOf } from '../journal.ts';
 import { failedName, lostInRecovery, type Message } from '../message-formats.ts';
 import type { Version } from '../versions.ts';
 import { type OutboxSource, serviceNamed } from './outbox.ts';
@@ -21,14 +22,15 @@ export function withMessageHealth(
   { version, nowMs }: { readonly version: Version; readonly nowMs: number },
 ): Health | undefined {
   const { store, instance } = source;
-  if (store.header.messages === undefined) return health;
+  const timers = store.timers.failedTally();
+  if (store.header.messages === undefined && timers.count === 0) return health;
   const { messageCount, failedCounts } = store.journal.tally;
   const failedCount = failedCounts.get(failedName) ?? 0;
   // The latest message that came at the end of very many, each sent by the one before: perhaps a
   // loop.
   const { longChain } = instance;
   const isLooping = longChain !== undefined && nowMs - longChain.timeMs < chainPauseMs;
-  if (messageCount + failedCount === 0 && !isLooping) return health;
+  if (messageCount + failedCount + timers.count === 0 && !isLooping) return health;
   const name = shownName(source, '');
   const [oldest] = store.journal.recordsAfter(0, 'message');
   const delayMs = Math.max(0, nowMs - (oldest?.timeMs ?? nowMs));
@@ -58,6 +60,15 @@ export function withMessageHealth(
       evidence: [`${failedCount} kept`],
       nextStep: `\`kommander messages list ${name}\` lists them, and the log event message-failed has the error of a command that threw. Correct the cause and retry them, or remove them. Those with the code ${lostInRecovery} have no cause to correct, but a retry also repeats the messages that they had sent: see the plan of the recovery.`,
     });
+  const isFull = timers.bytes >= journalBoundsOf(version).bytesMax;
+  if (timers.count > 0)
+    findings.push({
+      cause: 'messages-failed',
+      severity: isFull ? 'critical' : 'warning',
+      summary: `${name} has timers that have failed${isFull ? ', and no room to keep more' : ''}`,
+      evidence: [`${timers.count} kept`],
+      nextStep: `\`kommander messages list ${name}\` lists them, and the log event timer-failed has the error. Correct the cause and retry them, or remove them.`,
+    });
   if (isLooping)
     findings.push({
       cause: 'messages-looping',
@@ -72,7 +83,7 @@ export function withMessageHealth(
   const gauges: Health['gauges'] = [
     ...(health?.gauges ?? []),
     ['messages', messageCount, 'unsent'],
-    ['messages', failedCount, 'failed'],
+    ['messages', failedCount + timers.count, 'failed'],
     ['message.delay', delayMs / 1_000],
   ];
   return { findings, gauges };

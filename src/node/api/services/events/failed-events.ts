@@ -50,7 +50,12 @@ export async function settleFailed(
     isFound = true;
     await check?.(record);
     const { position, key } = record;
-    await journals.write(range, { kind: 'settle', name: consumer, position, key, isRetried });
+    const { timer } = JSON.parse(record.data) as Failed;
+    const step =
+      timer === undefined
+        ? { kind: 'settle' as const, position }
+        : { kind: 'settleTimer' as const, timer, failureId: id };
+    await journals.write(range, { ...step, name: consumer, key, isRetried });
   });
   return isFound;
 }

@@ -12,10 +12,19 @@ import type { FailedMessage } from '../../../shared/index.ts';
 import type { ServiceAccess } from '../calls/service-access.ts';
 
 export function failedMessageOf({ key, data, timeMs: failedAtMs }: JournalRecord): FailedMessage {
-  const { id, from, error: code, details, record } = JSON.parse(data) as FailedMessageData;
+  const { id, from, error: code, details, record, timer } = JSON.parse(data) as FailedMessageData;
   const { command, input } = JSON.parse(record.data) as Message;
   const refusal = { code, details: deserializeCause(details) };
-  return { id, from, key, command, input: decodeValue(input), refusal, failedAtMs };
+  return {
+    id,
+    from,
+    key,
+    command,
+    input: decodeValue(input),
+    refusal,
+    failedAtMs,
+    ...(timer !== undefined && { timer }),
+  };
 }
 
 /**

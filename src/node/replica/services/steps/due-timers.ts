@@ -20,7 +20,7 @@ import { tickHolds } from './held-version-dry-run.ts';
 import { tickRequests } from './migration-requests.ts';
 import { tickMigrations } from './running-migrations.ts';
 import { submitFire } from './statement-limit.ts';
-import { mayAppendSteps, noteStepFailed, submitStep } from './steps.ts';
+import { mayAppendSteps, noteStepFailed, shouldBeginKeeping, submitStep } from './steps.ts';
 import { reviewSwitch, tickSwitches } from './version-switch.ts';
 
 /**
@@ -81,6 +81,9 @@ async function fireDueTimers(replicas: Replicas, partition: Partition): Promise<
       if (agenda.dueMs === undefined) agendas.delete(partition);
       else agendas.set(partition, agenda);
       if (!isDue(agenda, timeMsOf(replicas))) return;
+      // This rules out a downgrade, so it waits until a timer is due.
+      if (shouldBeginKeeping(replicas, partition))
+        await submitStep(replicas, partition, { kind: 'keepFailedTimers' });
       await submitFire(replicas, partition);
     }
   } catch (error) {

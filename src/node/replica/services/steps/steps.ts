@@ -6,6 +6,7 @@ import { encode } from '../../../../base/codec.ts';
 import { isKommanderError } from '../../../../base/errors.ts';
 import { type LeaderStep, serviceStepCodec } from '../../../../ports/service-steps.ts';
 import { Role } from '../../../../raft/types.ts';
+import { isFeatureAvailable } from '../../../peers/index.ts';
 import type { CommitResult } from '../../../shared/index.ts';
 import {
   limitsIn,
@@ -46,6 +47,13 @@ export function submitStep(
     const isAwaited = step.kind !== 'fire' && step.kind !== 'switch';
     if (isAwaited || blocksWritesForDryRun(partition)) moveLastProposalToFront(partition);
   });
+}
+
+/** Whether the partition still drops failed timers, although all members could keep them. */
+export function shouldBeginKeeping({ peers }: Replicas, { versionState }: Partition): boolean {
+  return (
+    versionState?.facts._keepsFailedTimers === false && isFeatureAvailable(peers, 'failedTimers')
+  );
 }
 
 /** A step that has failed is appended again later, if it is still due. */
