@@ -3,7 +3,7 @@
 
 import { portable } from '../ports/portable.ts';
 import { type NetworkTransport, networkTransport } from './network-transport.ts';
-import { connectRest } from './rest/rest-connection.ts';
+import { restOrGrpc } from './rest/rest-connection.ts';
 import { checkedOptions, type NetworkTransportOptions } from './shared/transport-options.ts';
 
 export type { NetworkTransport } from './network-transport.ts';
@@ -17,6 +17,6 @@ export type { NetworkTransportOptions } from './shared/transport-options.ts';
  * @throws INVALID_OPTION an option is unknown or out of range
  */
 export function restTransport(options: NetworkTransportOptions = {}): NetworkTransport {
-  const transport = networkTransport(checkedOptions(options), { connector: () => connectRest });
+  const transport = networkTransport(checkedOptions(options), { connector: restOrGrpc });
   return portable(transport, { module: import.meta.url, factory: 'restTransport', options });
 }

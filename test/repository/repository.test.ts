@@ -75,11 +75,15 @@ test('CI fails if a program that tests need cannot be installed (slow)', {
   for (const name of ['apt-get', 'micromamba'])
     writeFileSync(join(bin, name), '#!/bin/sh\necho no network\nexit 1\n', { mode: 0o755 });
 
-  const { status, stderr } = spawnSync(join(root, '.ci/install-programs'), [join(bin, 'minio')], {
-    env: { PATH: bin },
-    encoding: 'utf8',
-  });
+  const install = (part: string) =>
+    spawnSync(join(root, '.ci/install-programs'), [join(bin, 'minio'), part], {
+      env: { PATH: bin },
+      encoding: 'utf8',
+    });
+  const { status, stderr } = install('gate');
 
+  assert.doesNotMatch(stderr, /haproxy|traefik/);
+  assert.match(install('nightly-files').stderr, / haproxy .* traefik /);
   assert.equal(status, 1);
   assert.match(stderr, /no network\nThe tests need these programs.*: chromium .* minio .* zsh\n/);
 });

@@ -224,15 +224,6 @@ test('a node without the routes of requests is told from a server that is not a 
   }
 });
 
-test('a request through a proxy that gives each HTTP request its own connection fails with advice', async (t) => {
-  const a = await open(t, { nodeId: 'a' });
-  const proxy = await standIn(t, ({ headers, body }) => caller(t, a.endpoint).post(headers, body));
-  await assert.rejects(a.ask(proxy, sent), {
-    code: 'MALFORMED_MESSAGE',
-    message: /same connection.*grpc_pass.*TCP proxy/,
-  });
-});
-
 test('a request and an answer may have the highest size, and not one byte more', async (t) => {
   const tooLarge = Buffer.alloc(directRequestBytesMax + 1, 7);
   const a = await open(t, { nodeId: 'a' });

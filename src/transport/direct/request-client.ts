@@ -24,6 +24,7 @@ import { openPeerSession } from '../outbound/peer-session.ts';
 import { malformed, notAuthenticated } from '../protocol/errors.ts';
 import { bodySizeLimit, readWholeBody } from '../rest/streams.ts';
 import { drawProofNonce } from '../security/challenge.ts';
+import { hexOf } from '../security/secret-proof.ts';
 import type { Secret } from '../security/secret-ring.ts';
 import { channelBindingOf, tlsSocketOf } from '../security/security.ts';
 import type { NetworkNode } from '../shared/network-node.ts';
@@ -48,6 +49,7 @@ import {
   type RequestTranscript,
   readIntroduction,
   replyProof,
+  requestIdHeader,
   requestProof,
   requestTimeoutMs,
 } from './request-wire.ts';
@@ -128,12 +130,13 @@ async function converse(
   request: Uint8Array,
 ): Promise<NodeAnswer | KommanderError> {
   const { session, endpoint, secret } = conversation;
-  const transcript = { ...(await introduce(conversation)), digest: digestOf(request) };
+  const common = { ':authority': endpoint, [requestIdHeader]: hexOf(drawProofNonce()) };
+  const transcript = { ...(await introduce(conversation, common)), digest: digestOf(request) };
   const proof = secret && {
     [digestHeader]: transcript.digest,
     [proofHeader]: requestProof(secret, transcript),
   };
-  const reply = await post(session, { ':path': askRoute, ...proof }, request);
+  const reply = await post(session, { ':path': askRoute, ...common, ...proof }, request);
   if (secret !== undefined && !hasProof(reply.headers, replyProof(secret, transcript, reply))) {
     throw notAuthenticated(
       `the node at ${endpoint} did not prove that it has the shared secret: give all nodes the same one`,
@@ -143,15 +146,14 @@ async function converse(
   return { nodeId: transcript.server.nodeId, bytes: reply.body };
 }
 
-async function introduce({
-  node,
-  session,
-  endpoint,
-  secret,
-}: Conversation): Promise<Omit<RequestTranscript, 'digest'>> {
+async function introduce(
+  { node, session, endpoint, secret }: Conversation,
+  common: OutgoingHttpHeaders,
+): Promise<Omit<RequestTranscript, 'digest'>> {
   const client = { nodeId: node.context.identity.nodeId, nonce: secret && drawProofNonce() };
   const channelBinding = channelBindingOf(session);
-  const reply = await post(session, { ':path': introduceRoute, ...introductionHeaders(client) });
+  const headers = { ':path': introduceRoute, ...common, ...introductionHeaders(client) };
+  const reply = await post(session, headers);
   const who = `the node at ${endpoint}`;
   if (reply.headers[nodeIdHeader] === undefined)
     throw isOfEarlierVersion(reply)

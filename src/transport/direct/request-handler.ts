@@ -3,6 +3,7 @@
 // read: a caller that fails the authentication takes neither memory nor a request slot from other
 // nodes, and gets no proof to test guesses on.
 
+import type { EventEmitter } from 'node:events';
 import type { Http2Session, IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2';
 import { must } from '../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
@@ -14,7 +15,7 @@ import { bodySizeLimit, readWholeBody } from '../rest/streams.ts';
 import { drawProofNonce, missingNonceError, secretNotProvenError } from '../security/challenge.ts';
 import type { Secret } from '../security/secret-ring.ts';
 import { channelBindingOf, tlsSocketOf } from '../security/security.ts';
-import { widenFlowControl } from '../shared/network-node.ts';
+import { isProxied, widenFlowControl } from '../shared/network-node.ts';
 import { answerOf } from './pending-requests.ts';
 import {
   digestHeader,
@@ -28,6 +29,7 @@ import {
   type RequestTranscript,
   readIntroduction,
   replyProof,
+  requestIdHeader,
   requestProof,
   requestTimeoutMs,
 } from './request-wire.ts';
@@ -46,15 +48,16 @@ interface DirectRequestContext {
   readonly secret?: Secret | undefined;
 }
 
+/** What an introduction has established, for one request until `endMs`. */
+type Introduced = Omit<RequestTranscript, 'digest'> & { readonly endMs: number };
+
 /** Handles the requests of nodes that ask. */
 export class DirectHandler {
   readonly #gate: PeerGate;
-  /**
-   * By connection: what the introduction (the first of its two HTTP requests) has established. Set
-   * to undefined once the connection has used its one direct request.
-   */
-  readonly #introductions: WeakMap<Http2Session, Omit<RequestTranscript, 'digest'> | undefined> =
-    new WeakMap();
+  /** By connection; undefined once it is used, or kept in `#proxied`. */
+  readonly #introductions: WeakMap<Http2Session, Introduced | undefined> = new WeakMap();
+  /** By `requestIdOf`, oldest first. At most `inboundSessionsMax`. */
+  readonly #proxied: Map<string, Introduced> = new Map();
   #answeringCount = 0;
 
   constructor(gate: PeerGate) {
@@ -77,29 +80,49 @@ export class DirectHandler {
 
   #introduce({ session, stream, headers }: DirectRequestContext): void {
     const { context, security, settings } = this.#gate.node;
-    if (this.#introductions.has(session)) throw malformed('a connection has one introduction');
+    const [id, nowMs] = [requestIdOf(session, headers), context.clock.monotonicMs()];
+    if (this.#pending(session, id) !== undefined) throw malformed('a request has one introduction');
     const client = readIntroduction(headers);
     const socket = tlsSocketOf(session.socket);
     const problem = socket && security.tls?.peerProblem(socket, client.nodeId);
     if (problem !== undefined) throw notAuthenticated(problem.message);
     if (security.secrets !== undefined && client.nonce === undefined) throw missingNonceError();
     const server = { nodeId: context.identity.nodeId, nonce: security.secrets && drawProofNonce() };
-    this.#introductions.set(session, { client, server, channelBinding: channelBindingOf(session) });
-    const deadline = setDeadline(context.clock, requestTimeoutMs(settings), () =>
-      this.#gate.drop(session),
-    );
-    session.once('close', () => deadline.cancel());
+    const endMs = nowMs + requestTimeoutMs(settings);
+    const introduced = { client, server, channelBinding: channelBindingOf(session), endMs };
+    if (!this.#introductions.has(session))
+      this.#dropUnlessClosed(session, { session, stream, headers });
+    this.#introductions.set(session, id ? this.#introductions.get(session) : introduced);
+    if (id) this.#proxied.set(id, introduced);
+    const [oldest = ''] = this.#proxied.keys();
+    if (this.#proxied.size > settings.inboundSessionsMax) this.#proxied.delete(oldest);
     stream.respond({ ':status': 200, ...introductionHeaders(server) }, { endStream: true });
+  }
+
+  #pending(session: Http2Session, id: string | undefined): Introduced | undefined {
+    const found = id ? this.#proxied.get(id) : this.#introductions.get(session);
+    // A node's own connection ends by a deadline, which allows for stalls of this process.
+    const isLate = found && found.endMs <= this.#gate.node.context.clock.monotonicMs();
+    return isLate && isProxied(session) ? undefined : found;
+  }
+
+  #dropUnlessClosed(closing: EventEmitter, { session, stream }: DirectRequestContext): void {
+    const { context, settings } = this.#gate.node;
+    const drop = (): void => this.#gate.drop(session, stream);
+    const deadline = setDeadline(context.clock, requestTimeoutMs(settings), drop);
+    closing.once('close', () => deadline.cancel());
   }
 
   #authenticated(exchange: DirectRequestContext): Required<DirectRequestContext> {
     const { session, headers } = exchange;
-    const introduced = this.#introductions.get(session);
+    const id = requestIdOf(session, headers);
+    const introduced = this.#pending(session, id);
     if (introduced === undefined)
       throw malformed(
         `a request to ${introduceRoute} must come first on the same connection; a proxy such as nginx with grpc_pass separates the two, so join at the node's own address or through a TCP proxy`,
       );
-    this.#introductions.set(session, undefined);
+    if (id) this.#proxied.delete(id);
+    else this.#introductions.set(session, undefined);
     const transcript = { ...introduced, digest: String(headers[digestHeader]) };
     const secrets = this.#gate.node.security.secrets?.current();
     const secret = secrets?.find((each) => hasProof(headers, requestProof(each, transcript)));
@@ -116,6 +139,7 @@ export class DirectHandler {
       return this.#reply(exchange, new KommanderError(message, { code: 'TRANSPORT_FAILED' }));
     }
     this.#answeringCount += 1;
+    this.#dropUnlessClosed(stream, exchange);
     let answering = Promise.resolve();
     // The node keeps working after the caller disconnects, so free the slot only when that work is
     // done.
@@ -166,4 +190,10 @@ export class DirectHandler {
     // The response to HEAD has no body, and Node.js ends the stream itself.
     if (!stream.writableEnded) stream.end(reply.body);
   }
+}
+
+/** With TLS, the certificate and the proofs hold for one connection, so no id may replace it. */
+function requestIdOf(session: Http2Session, headers: IncomingHttpHeaders): string | undefined {
+  const id = String(headers[requestIdHeader]);
+  return !session.encrypted && isProxied(session) && /^[0-9a-f]{32}$/.test(id) ? id : undefined;
 }

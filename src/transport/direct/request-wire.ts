@@ -26,6 +26,8 @@ export const askRoute = '/v1/raft/ask';
 export const nodeIdHeader = 'kommander-node-id';
 export const digestHeader = 'kommander-digest';
 export const proofHeader = 'kommander-proof';
+/** Random, and the same in both requests, which a proxy may put on different connections. */
+export const requestIdHeader = 'kommander-request-id';
 const nonceHeader = 'kommander-nonce';
 
 /**

@@ -6,11 +6,15 @@ import type { IncomingHttpHeaders } from 'node:http2';
 import { ConnectionFault, foreignAnswer, withFaultCode } from '../../base/connection-faults.ts';
 import type { Connection, ConnectionEvents, LaneTarget } from '../outbound/peer-lane.ts';
 import { openPeerSession, sessionReasonOf } from '../outbound/peer-session.ts';
+import { malformed } from '../protocol/errors.ts';
 import type { NetworkNode } from '../shared/network-node.ts';
+import { unsentSignalsMax } from '../socket/socket-link.ts';
 import {
   grpcContentType,
   handshakeHeaders,
   offerHeader,
+  pingHeader,
+  pingMessage,
   streamPath,
 } from '../stream/grpc-framing.ts';
 import { StreamSender } from '../stream/stream-sender.ts';
@@ -21,6 +25,8 @@ export interface GrpcEvents extends ConnectionEvents {
    * before any other answer of the peer is read.
    */
   onSocketOffer?(offer: string): void;
+  /** A response of gRPC has begun. */
+  onAnswered?(): void;
 }
 
 /** Connects to a peer over gRPC. */
@@ -55,13 +61,21 @@ export function connectGrpc(node: NetworkNode, target: LaneTarget, events: GrpcE
         te: 'trailers',
         'user-agent': 'kommander',
         'grpc-accept-encoding': 'identity',
+        [pingHeader]: '1',
         ...handshakeHeaders(sender.client),
       },
       { endStream: false },
     );
-    const take = sender.begin({ link: session, stream });
+    let unsentCount = 0;
+    const onPing = (): void => {
+      if (++unsentCount > unsentSignalsMax) throw malformed('the answers to PINGs are not read');
+      if (stream.writable) stream.write(pingMessage, () => unsentCount--);
+    };
+    const take = sender.begin({ link: session, stream, onPing });
     stream.on('response', (headers) => {
       checkResponse(headers);
+      const pingMs = Number(headers[pingHeader]);
+      if (pingMs > 0) stream.on('data', () => node.sessions.noteHeard(session, pingMs));
       stream.on('data', take);
     });
     stream.on('error', (error: Error) => onLost(sessionReasonOf(error)));
@@ -80,6 +94,7 @@ export function connectGrpc(node: NetworkNode, target: LaneTarget, events: GrpcE
     const contentType = String(headers['content-type'] ?? 'no content type').slice(0, 64);
     if (status !== 200 || !contentType.startsWith('application/grpc'))
       return onLost(foreignAnswer(status, contentType));
+    events.onAnswered?.();
     const offer = headers[offerHeader];
     if (typeof offer === 'string') events.onSocketOffer?.(offer);
   }

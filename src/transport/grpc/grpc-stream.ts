@@ -2,7 +2,6 @@
 // messages; see stream/stream-receiver.ts), and ends with a status in its trailers.
 
 import {
-  type Http2Session,
   constants as http2Constants,
   type IncomingHttpHeaders,
   type OutgoingHttpHeaders,
@@ -12,16 +11,16 @@ import { must } from '../../base/assert.ts';
 import type { KommanderError } from '../../base/errors.ts';
 import { answerAndClose } from '../inbound/answer-and-close.ts';
 import type { PeerGate } from '../inbound/peer-gate.ts';
-import { malformed } from '../protocol/errors.ts';
-import { grpcContentType, grpcMessage, grpcStatus, offerHeader } from '../stream/grpc-framing.ts';
-import { receiveStream } from '../stream/stream-receiver.ts';
-
-/**
- * Streams of frames on one connection, with or without a handshake. Nodes use one stream. Other
- * programs may use one connection for all lanes (traffic classes), and open new streams before the
- * old ones have ended.
- */
-const sessionStreamsMax = 4;
+import { unsentSignalsMax } from '../socket/socket-link.ts';
+import {
+  grpcContentType,
+  grpcMessage,
+  grpcStatus,
+  offerHeader,
+  pingHeader,
+  pingMessage,
+} from '../stream/grpc-framing.ts';
+import { receiveStream, type StreamPings } from '../stream/stream-receiver.ts';
 
 /** Handles a stream that was opened at `streamPath`. */
 export function takeGrpcStream(
@@ -37,20 +36,21 @@ export function takeGrpcStream(
   }
   const session = must(stream.session, 'a stream that is open has its session');
   let trailers: OutgoingHttpHeaders = { 'grpc-status': String(grpcStatus.ok) };
-  answer(gate, stream, () => trailers);
+  const pings = pingHeader in headers ? pingsInside(stream) : undefined;
+  answer(gate, stream, { hasPings: pings !== undefined, trailers: () => trailers });
   receiveStream(gate, headers, {
     link: session,
     stream,
-    check: () => countStream(gate, session, stream),
+    pings,
     begin(take) {
       stream.on('data', take);
       stream.on('end', () => stream.end());
       stream.resume();
-      gate.keepSession(session);
+      gate.keepStream(session, stream);
+      if (pings !== undefined) gate.node.sessions.addSocket(pings, stream);
     },
     refuse(event, error, isHandshake) {
       trailers = trailersOf(error, isHandshake);
-      // A refused caller has no further use for the session.
       gate.closeAfter(stream);
       stream.end(event);
     },
@@ -62,13 +62,14 @@ export function takeGrpcStream(
 function answer(
   { node, socketOffer }: PeerGate,
   stream: ServerHttp2Stream,
-  trailers: () => OutgoingHttpHeaders,
+  { hasPings, trailers }: { hasPings: boolean; trailers: () => OutgoingHttpHeaders },
 ): void {
   stream.respond(
     {
       ':status': 200,
       'content-type': grpcContentType,
       'grpc-accept-encoding': 'identity',
+      ...(hasPings && { [pingHeader]: node.settings.keepAliveMs }),
       ...(socketOffer !== undefined && { [offerHeader]: socketOffer }),
     },
     { waitForTrailers: true },
@@ -81,24 +82,24 @@ function answer(
   });
 }
 
-/** @throws MALFORMED_MESSAGE the connection has too many streams */
-function countStream(
-  { streamCounts }: PeerGate,
-  session: Http2Session,
-  stream: ServerHttp2Stream,
-): void {
-  const change = (by: number): number => {
-    const count = (streamCounts.get(session) ?? 0) + by;
-    streamCounts.set(session, count);
-    return count;
+/** A proxy answers the PINGs of HTTP/2 itself, so only these show that the caller lives. */
+function pingsInside(stream: ServerHttp2Stream): StreamPings {
+  const unanswered: ((error: null) => void)[] = [];
+  let hasReceived = false;
+  return {
+    // An answer cannot overtake a frame, so the bytes of frames count too.
+    begin: () => stream.on('data', () => (hasReceived = true)),
+    checkAlive() {
+      const isAlive = hasReceived && unanswered.length < unsentSignalsMax;
+      hasReceived = false;
+      return isAlive;
+    },
+    ping(answered = () => {}) {
+      unanswered.push(answered);
+      if (stream.writable) stream.write(pingMessage);
+    },
+    unanswered,
   };
-  // A peer's connection is exempt from the idle timeout and from eviction, so close it when its
-  // last stream ends.
-  stream.on('close', () => {
-    if (change(-1) === 0) session.close();
-  });
-  if (change(1) > sessionStreamsMax)
-    throw malformed(`the connection has more than ${sessionStreamsMax} streams of frames`);
 }
 
 function trailersOf({ code, message }: KommanderError, isHandshake: boolean): OutgoingHttpHeaders {

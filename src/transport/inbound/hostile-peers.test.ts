@@ -153,20 +153,6 @@ test('a refused caller is disconnected even if it keeps another stream open', as
   await closed;
 });
 
-test('a connection has at most four streams of frames', async (t) => {
-  const target = await openTarget(t);
-  const session = openSession(t, target);
-  const closed = closeOf(session);
-  for (const nodeId of ['b', 'c', 'd', 'e', 'f'])
-    post(session, framesPath, { ...handshake, 'kommander-node-id': nodeId });
-  await closed;
-  assert.equal(target.transport.stats().peersRefused, 1);
-  assert.match(
-    String(target.node.refusals('MALFORMED_MESSAGE')[0]?.fields.message),
-    /more than 4 streams/,
-  );
-});
-
 /** Connections of HTTP/1.1 that hold their place: requests that begin and do not end. */
 const slowRequests = {
   headers: 'GET /v1/raft/nodes HTTP/1.1\r\nhost: a\r\n',

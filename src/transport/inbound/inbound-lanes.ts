@@ -23,6 +23,8 @@ const challengeMsMax = 1_000;
 export interface InboundLane {
   readonly handshake: Handshake;
   readonly link: Link;
+  /** Reaches the process itself, where a proxy may answer the PINGs of `link`. */
+  readonly pings?: Pick<Link, 'ping'> | undefined;
   /** The secret that the peer authenticated with; undefined without a shared secret. */
   readonly secret: Secret | undefined;
   /**
@@ -65,6 +67,10 @@ export class InboundLanes {
       // Another process may have connected in the meantime.
       this.admit(handshake, decide);
     });
+  }
+
+  get count(): number {
+    return this.#lanes.size + this.#replacedLanes.size;
   }
 
   /** Whether a peer has opened the two lanes that replication needs. */
@@ -132,7 +138,7 @@ export class InboundLanes {
     const timer = setDeadline(this.#clock, challengeMsMax, () => this.#settle(rival, false));
     this.#challenges.set(rival, { callbacks: [onResult], timer });
     // A failed PING means nothing: the lane closes, or the time runs out.
-    rival.link.ping((error) => {
+    (rival.pings ?? rival.link).ping((error) => {
       if (error === null) this.#settle(rival, true);
     });
   }

@@ -3,7 +3,8 @@
 // connection per lane (traffic class).
 
 import type { Http2Session, ServerHttp2Stream } from 'node:http2';
-import type { KommanderError } from '../../base/errors.ts';
+import type { Duplex } from 'node:stream';
+import { KommanderError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { type DecodedFrame, FrameDecoder } from '../frames/frame-decoder.ts';
 import { type Handshake, handshakeProblem, isPostponed } from '../protocol/handshake.ts';
@@ -14,6 +15,9 @@ import type { Link } from '../shared/link.ts';
 import { type NetworkNode, widenFlowControl } from '../shared/network-node.ts';
 import { type InboundLane, InboundLanes } from './inbound-lanes.ts';
 import { remoteEndpoint } from './listener.ts';
+
+/** Accepted lanes for each of `inboundSessionsMax`, however they are spread over connections. */
+const lanesPerSession = 4;
 
 export interface PeerGateOptions {
   /** Called when a peer's handshake was accepted. */
@@ -33,8 +37,8 @@ export class PeerGate {
   readonly decoder: FrameDecoder = new FrameDecoder();
   readonly lanes: InboundLanes;
   readonly socketOffer: string | undefined;
-  /** Open gRPC streams of frames, by connection. */
-  readonly streamCounts: WeakMap<Http2Session, number> = new WeakMap();
+  /** Accepted gRPC streams, by connection. Behind a proxy, they are those of several peers. */
+  readonly #streamCounts: WeakMap<Link, number> = new WeakMap();
   readonly #options: PeerGateOptions;
   /** Sessions that are being closed. */
   readonly #closing: WeakSet<Http2Session> = new WeakSet();
@@ -76,6 +80,10 @@ export class PeerGate {
       (socket && security.tls?.peerProblem(socket, handshake.nodeId)) ??
       handshakeProblem(context.identity, handshake, settings.protocolVersionMax);
     if (error !== undefined) return decide(error);
+    if (this.lanes.count >= lanesPerSession * settings.inboundSessionsMax) {
+      const message = `${this.lanes.count} streams of peers are open: raise inboundSessionsMax`;
+      return decide(new KommanderError(message, { code: 'TRANSPORT_FAILED' }));
+    }
     this.lanes.admit(handshake, (refusal) =>
       decide(
         refusal ?? (this.isRemoved(secret) ? secretNotProvenError(handshake.nodeId) : undefined),
@@ -102,6 +110,22 @@ export class PeerGate {
   keepSession(session: Http2Session): void {
     widenFlowControl(session, this.node.settings);
     this.node.sessions.exemptFromIdleTimeout(session);
+  }
+
+  /** Keeps a session until its last accepted gRPC stream ends, since no idle timeout closes it. */
+  keepStream(session: Http2Session, stream: Duplex): void {
+    const counts = this.#streamCounts;
+    this.keepSession(session);
+    counts.set(session, (counts.get(session) ?? 0) + 1);
+    stream.on('close', () => {
+      counts.set(session, (counts.get(session) ?? 0) - 1);
+      if (!counts.get(session)) session.close();
+    });
+  }
+
+  /** Ends a caller's connection, or only its stream if peers have streams on that connection. */
+  disconnect(link: Link, stream?: Duplex): void {
+    (this.#streamCounts.get(link) ? stream : link)?.destroy();
   }
 
   /** Passes a peer's frame on to the node. */
@@ -154,17 +178,23 @@ export class PeerGate {
 
   /**
    * Closes the session of a refused caller once the answer on `stream` is read, or after a timeout:
-   * otherwise the caller could stay connected forever.
+   * otherwise the caller could stay connected forever. A session with streams of peers stays.
    */
   closeAfter(stream: ServerHttp2Stream): void {
     const { session } = stream;
     if (session === undefined || session.destroyed) return;
-    stream.on('close', () => session.close());
-    if (this.#closing.has(session)) return;
-    this.#closing.add(session);
     const { context, settings } = this.node;
-    const deadline = context.clock.setTimer(settings.connectTimeoutMs, () => session.destroy());
-    session.on('close', () => deadline.cancel());
+    const deadline = context.clock.setTimer(settings.connectTimeoutMs, () =>
+      this.disconnect(session, stream),
+    );
+    const isShared = Boolean(this.#streamCounts.get(session));
+    (isShared || this.#closing.has(session) ? stream : session).on('close', () =>
+      deadline.cancel(),
+    );
+    // The windows of such a session are wide, so what still arrives is discarded.
+    if (isShared) return void stream.resume();
+    stream.on('close', () => session.close());
+    this.#closing.add(session);
   }
 
   /** Whether a session is being closed: its caller knows why, and gets no more answers. */
@@ -172,10 +202,10 @@ export class PeerGate {
     return session !== undefined && this.#closing.has(session);
   }
 
-  /** Destroys a connection that has timed out, and counts it. */
-  drop(link: Link): void {
-    if (link.destroyed) return;
+  /** Disconnects a caller that has timed out, and counts it. */
+  drop(link: Link, stream: Duplex): void {
+    if (link.destroyed || (stream.destroyed && this.#streamCounts.get(link))) return;
     this.node.counters.connectionsDropped += 1;
-    link.destroy();
+    this.disconnect(link, stream);
   }
 }

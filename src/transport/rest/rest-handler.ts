@@ -25,6 +25,9 @@ import { answerJson, bodySizeLimit, readWholeBody } from './streams.ts';
 /** Bytes of a handshake or a proof. */
 const handshakeBytesMax = 4_096;
 
+const proxyAdvice =
+  'an HTTP proxy such as nginx or Traefik mixes the connections of REST, so use gRPC or a TCP proxy';
+
 const peerRoutes: ReadonlySet<string> = new Set([
   handshakeRoute,
   batchRoute,
@@ -69,7 +72,10 @@ export class RestHandler {
       answerAndClose(stream, { ':status': 405, allow: 'POST' }, 'only POST is taken here');
     } else if (headers[':path'] === handshakeRoute) this.#read(exchange);
     else if (lane === undefined)
-      this.#refuse(exchange, malformed(`send the first request to ${handshakeRoute}`));
+      this.#refuse(
+        exchange,
+        malformed(`send the first request to ${handshakeRoute}; ${proxyAdvice}`),
+      );
     else lane.handle(stream, headers);
   }
 
@@ -81,10 +87,10 @@ export class RestHandler {
     const { session, stream } = exchange;
     const { context, settings } = this.#gate.node;
     if (this.#pendingHandshakes.has(session))
-      return this.#refuse(exchange, malformed('another handshake is being received'));
+      return this.#refuse(exchange, malformed(`another handshake is under way; ${proxyAdvice}`));
     this.#pendingHandshakes.set(session, stream);
     const deadline = setDeadline(context.clock, settings.connectTimeoutMs, () =>
-      this.#gate.drop(session),
+      this.#gate.drop(session, stream),
     );
     const arrived = (): void => {
       if (this.#pendingHandshakes.get(session) === stream) this.#pendingHandshakes.delete(session);
@@ -133,7 +139,7 @@ export class RestHandler {
       if (gate.isClosed || stream.destroyed || stream.closed) return;
       if (error !== undefined) return this.#refuse(exchange, error, handshake);
       if (!this.#lanes.has(session)) return this.#accept(exchange, handshake);
-      this.#refuse(exchange, malformed('this connection has had its handshake already'), handshake);
+      this.#refuse(exchange, malformed(`this is a second handshake; ${proxyAdvice}`), handshake);
     });
   }
 

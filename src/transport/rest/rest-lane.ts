@@ -69,7 +69,7 @@ export class RestLane implements InboundLane {
   end(): void {
     this.#isStopped = true;
     this.#reorderBuffer.clear();
-    this.link.destroy();
+    this.#gate.disconnect(this.link);
     this.#gate.lanes.remove(this);
   }
 

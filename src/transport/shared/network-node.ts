@@ -79,6 +79,15 @@ export const firstHttp2Settings: Settings & { readonly maxConcurrentStreams: num
 };
 
 /**
+ * Whether the other end is another program than a node, such as an HTTP proxy. Proxies send their
+ * own settings, and every release sends these. The answer chooses a protocol, and grants nothing.
+ */
+export function isProxied({ remoteSettings }: Http2Session): boolean {
+  const names = ['maxFrameSize', 'maxConcurrentStreams', 'maxHeaderListSize'] as const;
+  return names.some((name) => remoteSettings[name] !== firstHttp2Settings[name]);
+}
+
+/**
  * Lets a session buffer this many bytes to send. Beyond its limit Node.js refuses new streams and
  * the headers of open ones, without telling the other side why.
  */

@@ -39,19 +39,21 @@ export const outstandingPingsMax = 1_000;
 /** Milliseconds that sessions have to close when the transport closes. */
 const closeGraceMsMax = 1_000;
 
-/** A plain socket, which notes the answers to its PINGs itself. */
-interface WatchedSocket extends Link {
+type Closable = Pick<Link, 'destroy' | 'destroyed'>;
+
+/** A plain socket or a gRPC stream, which notes the answers to its PINGs itself. */
+export interface WatchedSocket {
   begin(): void;
   /** Whether the connection has worked since `begin` or the last call. */
   checkAlive(): boolean;
-  ping(): void;
+  ping(answered?: (error: null) => void): void;
 }
 
 /** The sessions and plain sockets of one transport. */
 export class SessionMonitor {
   readonly #clock: Clock;
   readonly #intervalMs: number;
-  readonly #sessions: Map<Link, Watched> = new Map();
+  readonly #sessions: Map<Closable, Watched> = new Map();
   #timer: Timer | undefined;
   #isClosed = false;
 
@@ -67,7 +69,7 @@ export class SessionMonitor {
    */
   add(session: Http2Session, connection: Socket | undefined): void {
     let unsentBytes = 0;
-    const watched: Watched = this.#watch(session, session, {
+    const watched: Watched = this.#watch(session, {
       connection,
       listen() {
         // Two other signs of life count as answers: a frame is arriving, or the write queue has
@@ -90,10 +92,10 @@ export class SessionMonitor {
     });
   }
 
-  /** Watches a plain socket until it closes. */
-  addSocket(link: WatchedSocket): void {
+  /** Watches a plain socket or a gRPC stream until it closes. */
+  addSocket(link: WatchedSocket, stream: Closable & EventEmitter): void {
     link.begin();
-    const watched: Watched = this.#watch(link, link.socket, {
+    const watched: Watched = this.#watch(stream, {
       connection: undefined,
       listen() {
         if (link.checkAlive()) watched.unansweredCount = 0;
@@ -109,6 +111,17 @@ export class SessionMonitor {
   noteReceiving(link: Link): void {
     const watched = this.#sessions.get(link);
     if (watched !== undefined) watched.isReceiving = true;
+  }
+
+  /**
+   * The peer itself has spoken, and will again within `withinMs`. Later answers to the session's
+   * PINGs do not count, since they may be a proxy's.
+   */
+  noteHeard(session: Http2Session, withinMs: number): void {
+    const watched = this.#sessions.get(session);
+    if (watched === undefined) return;
+    watched.unansweredCount = 0;
+    watched.trustedTurns = Math.ceil(withinMs / this.#intervalMs);
   }
 
   /** Exempts the inbound session of a peer from the idle timeout. */
@@ -128,13 +141,13 @@ export class SessionMonitor {
     });
   }
 
-  /** @param closing emits `close` when the link has closed */
-  #watch(link: Link, closing: EventEmitter, kind: WatchedKind): Watched {
+  #watch(link: Closable & EventEmitter, kind: WatchedKind): Watched {
     const watched = {
       ...kind,
       isLeaving: false,
       isReceiving: false,
       unansweredCount: 0,
+      trustedTurns: Number.POSITIVE_INFINITY,
       streamCount: 0,
       idleTurns: 0,
     };
@@ -143,7 +156,7 @@ export class SessionMonitor {
       return watched;
     }
     this.#sessions.set(link, watched);
-    closing.once('close', () => {
+    link.once('close', () => {
       this.#sessions.delete(link);
       if (this.#isClosed && this.#sessions.size === 0) this.#timer?.cancel();
     });
@@ -164,7 +177,7 @@ export class SessionMonitor {
     if (this.#sessions.size > 0) this.#timer = this.#nextTurn();
   }
 
-  #check(session: Link, watched: Watched, isLate: boolean): void {
+  #check(session: Closable, watched: Watched, isLate: boolean): void {
     if (session.destroyed) {
       if (watched.isLeaving) watched.connection?.destroy();
       watched.isLeaving = true;
@@ -191,8 +204,9 @@ function probeSession(session: Http2Session, watched: Watched): void {
   }
   if (session.connecting) return;
   watched.unansweredCount += 1;
+  watched.trustedTurns -= 1;
   const answered = (error: Error | null): void => {
-    if (error === null) watched.unansweredCount = 0;
+    if (error === null && watched.trustedTurns >= 0) watched.unansweredCount = 0;
   };
   if (watched.isReceiving) session.ping(receivingPayload, answered);
   else session.ping(answered);
@@ -225,6 +239,8 @@ interface Watched extends WatchedKind {
   isReceiving: boolean;
   /** PINGs sent since the last answer. */
   unansweredCount: number;
+  /** Turns for which an answer to a PING of HTTP/2 still counts. */
+  trustedTurns: number;
   /** Open inbound streams. */
   streamCount: number;
   /** Consecutive turns without an inbound stream. */

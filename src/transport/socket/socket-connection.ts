@@ -92,7 +92,7 @@ export function connectSocket(
       link,
       stream: socket,
       takeSignal: (flags) => link.takeSignal(flags),
-      onAccepted: () => sessions.addSocket(link),
+      onAccepted: () => sessions.addSocket(link, socket),
     });
     socket.on('data', take);
   }

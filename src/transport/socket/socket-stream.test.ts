@@ -190,7 +190,7 @@ function stalledLink() {
 test('a peer whose answers wait behind a large frame is alive while its bytes arrive', () => {
   const clock = virtualClock();
   const { stream, link } = stalledLink();
-  new SessionMonitor(clock, 1_000).addSocket(link);
+  new SessionMonitor(clock, 1_000).addSocket(link, link.socket);
   for (let turn = 0; turn < 20; turn++) {
     stream.bytesRead += 1;
     clock.advance(1_000);
@@ -218,7 +218,7 @@ for (const [what, flags, isLost] of [
   test(`a peer that ${what}`, () => {
     const clock = virtualClock();
     const { stream, link } = stalledLink();
-    new SessionMonitor(clock, 1_000).addSocket(link);
+    new SessionMonitor(clock, 1_000).addSocket(link, link.socket);
     for (let turn = 0; turn < 4; turn++) {
       stream.bytesRead += 5;
       link.takeSignal(flags);

@@ -32,7 +32,7 @@ export function takeSocket(gate: PeerGate, { headers, socket, head }: SocketRequ
     takeSignal: (flags) => link.takeSignal(flags),
     begin(take) {
       link.readInto(take);
-      sessions.addSocket(link);
+      sessions.addSocket(link, socket);
     },
     refuse(event) {
       // Closing a socket with unread bytes would reset it, and the caller might lose the event.

@@ -39,6 +39,9 @@ export const grpcContentType = 'application/grpc+proto';
 export const offerHeader = 'kommander-socket-offer';
 /** In front of every message: one byte of flags, and four bytes of length, big-endian. */
 export const prefixBytes = 5;
+/** In a request: the caller echoes `pingMessage`. In its response: the milliseconds between two. */
+export const pingHeader = 'kommander-pings';
+export const pingMessage: Buffer = Buffer.alloc(prefixBytes);
 /**
  * The most bytes that are allocated for a message before they arrive. That is enough for a usual
  * full frame.

@@ -14,6 +14,7 @@ import { commonVersion, type Handshake } from '../protocol/handshake.ts';
 import { Challenge, type ProvenHandshake } from '../security/challenge.ts';
 import { frameKey } from '../security/secret-proof.ts';
 import type { Link } from '../shared/link.ts';
+import type { WatchedSocket } from '../shared/session-monitor.ts';
 import { FrameChecker, signatureFieldBytes } from './frame-signature.ts';
 import {
   acceptedEvent,
@@ -29,14 +30,16 @@ import { ReadBuffer } from './read-buffer.ts';
 /** Bytes of a frame with a proof and nothing else. */
 const proofMessageBytesMax = 64;
 
+/** The PINGs inside a gRPC stream, and who waits for each. Answers come in order. */
+export type StreamPings = WatchedSocket & { readonly unanswered: ((error: null) => void)[] };
+
 /** The underlying connection: a gRPC stream or a plain socket. */
 export interface ReceivingCarrier {
   readonly link: Link;
   readonly stream: Duplex;
   /** See `SplitterOptions`. Not called before the handshake is accepted. */
   readonly takeSignal?: (flags: number) => void;
-  /** @throws MALFORMED_MESSAGE the stream is refused before its handshake is read */
-  check?(): void;
+  readonly pings?: StreamPings | undefined;
   /** The handshake is accepted: gives everything that arrives from now on to `take`. */
   begin(take: (chunk: Uint8Array) => void): void;
   /**
@@ -65,7 +68,6 @@ export function receiveStream(
 ): void {
   const call: PeerStream = { gate, carrier, provenHandshake: undefined };
   try {
-    carrier.check?.();
     const handshake = readHandshake(headers);
     if (gate.node.security.secrets === undefined) judge(call, handshake);
     else requestProof(call, new Challenge(carrier.link, handshake, readNonce(headers)));
@@ -82,7 +84,9 @@ function requestProof(call: PeerStream, challenge: Challenge): void {
   const { context, settings, security } = gate.node;
   const secrets = must(security.secrets, 'callers are asked for a secret that is shared');
   const { handshake } = challenge;
-  const deadline = setDeadline(context.clock, settings.connectTimeoutMs, () => gate.drop(link));
+  const deadline = setDeadline(context.clock, settings.connectTimeoutMs, () =>
+    gate.drop(link, stream),
+  );
   stream.on('close', () => deadline.cancel());
   const splitter = new MessageSplitter(proofMessageBytesMax, (message) => {
     splitter.stop();
@@ -115,7 +119,7 @@ function judge(call: PeerStream, handshake: Handshake): void {
 
 function accept(call: PeerStream, handshake: Handshake): void {
   const { gate, carrier, provenHandshake } = call;
-  const { link, stream, takeSignal } = carrier;
+  const { link, stream, takeSignal, pings } = carrier;
   const { context, settings } = gate.node;
   const checker =
     provenHandshake &&
@@ -123,6 +127,11 @@ function accept(call: PeerStream, handshake: Handshake): void {
   const messageBytesMax =
     settings.frameBytesMax + (checker === undefined ? 0 : signatureFieldBytes);
   const deliver = (message: Uint8Array): void => {
+    if (message.byteLength === 0 && pings?.unanswered.length) {
+      // After a GOAWAY, Node.js sends no more PINGs of HTTP/2, so these must keep the session.
+      gate.node.sessions.noteReceiving(link);
+      return pings.unanswered.shift()?.(null);
+    }
     const frame = checker === undefined ? message : checker.check(message);
     gate.deliver(handshake, gate.decoder.decode(frame), message.byteLength);
   };
@@ -131,6 +140,7 @@ function accept(call: PeerStream, handshake: Handshake): void {
   const lane: InboundLane = {
     handshake,
     link,
+    pings,
     secret: provenHandshake?.secret,
     end() {
       splitter.stop();

@@ -23,6 +23,8 @@ export interface SendingCarrier {
   readonly takeSignal?: (flags: number) => void;
   /** Called when the peer has accepted the handshake, before the lane hears of it. */
   onAccepted?(): void;
+  /** Takes a `pingMessage`. @throws MALFORMED_MESSAGE */
+  onPing?(): void;
 }
 
 /** One outbound stream, from its handshake to its end. */
@@ -79,6 +81,7 @@ export class StreamSender {
 
   #handle(carrier: SendingCarrier, bytes: Uint8Array): void {
     if (this.#isFinished) return;
+    if (bytes.byteLength === 0) return carrier.onPing?.();
     const { client } = this;
     const { link, stream } = carrier;
     const event = readEvent(bytes);
