@@ -45,6 +45,7 @@ const programs: Readonly<Record<'nginx' | 'haproxy' | 'traefik', Program>> = {
         maxconn 400
       defaults
         mode http
+        http-reuse never
         timeout connect 5s
         timeout client 50s
         timeout server 50s
