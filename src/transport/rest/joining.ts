@@ -65,11 +65,11 @@ export function joined(group: readonly QueuedRequest[], takesBatches: boolean): 
   const last = must(group.at(-1), 'a group has a request');
   if (group.length === 1) return last;
   if (takesBatches) {
-    const listed = group.map(({ route, body }) => `{"path":"${route}","body":${body}}`);
+    const listed = group.map(({ route, body }) => `{"path":"${route}","body":${String(body)}}`);
     return { route: batchRoute, body: Buffer.from(`[${listed.join()}]`) };
   }
   const items = group.map(({ body }) => body.subarray(body.indexOf('[') + 1, -']}'.length));
   // The last timestamp is the latest, so the receiver's clock gets past those of all frames.
   const head = last.body.subarray(0, last.body.indexOf('['));
-  return { route: last.route, body: Buffer.from(`${head}[${items.join()}]}`) };
+  return { route: last.route, body: Buffer.from(`${String(head)}[${items.join()}]}`) };
 }

@@ -98,8 +98,9 @@ async function proxied(
       },
       logger(event: ObservedEvent) {
         events.push(event);
-        if (event.name === 'peer-connected') links.add(`${seat} ${event.fields.peer}`);
-        else if (event.name === 'peer-disconnected') links.delete(`${seat} ${event.fields.peer}`);
+        if (event.name === 'peer-connected') links.add(`${seat} ${String(event.fields.peer)}`);
+        else if (event.name === 'peer-disconnected')
+          links.delete(`${seat} ${String(event.fields.peer)}`);
         else return;
         changedMs = performance.now();
       },

@@ -48,7 +48,7 @@ async function proxied(t: TestContext, habit: Habit, options: NetworkTransportOp
   const runUntil = (isSo: () => boolean, stepMs = 10): Promise<void> => {
     const endMs = clock.monotonicMs() + 20_000;
     return until(() => {
-      assert.ok(clock.monotonicMs() < endMs, `never so: ${isSo}`);
+      assert.ok(clock.monotonicMs() < endMs, `never so: ${String(isSo)}`);
       clock.advance(stepMs);
       return isSo();
     }, 1);
