@@ -222,3 +222,9 @@ export function decodeRoster(bytes: Uint8Array): Roster {
     throw new MalformedBytesError('a roster needs members, each with ids of its own');
   return { version, removedIdMax, lineage, members };
 }
+
+/** Whether the replica will never vote again, because its node was removed or readmitted. */
+export function isRetired(roster: Roster, replicaId: ReplicaId): boolean {
+  const isReplaced = roster.members.some((each) => isFormerReplicaIdOf(each.replicaId, replicaId));
+  return isReplaced || isRemoved(roster, replicaId);
+}

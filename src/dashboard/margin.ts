@@ -47,6 +47,12 @@ export function findingsIn(
   return findingIndexes.flatMap((at) => findings[at] ?? []);
 }
 
+/** Whether the partition is stopped because the nodes lack its service, as after a rollback. */
+export function isServiceAbsent(cluster: ClusterOverview, partition: PartitionOverview): boolean {
+  const isAbsent = findingsIn(cluster, partition).some(({ cause }) => cause === 'service-absent');
+  return isAbsent && partition.leader === undefined;
+}
+
 export interface Margin {
   readonly partition: PartitionOverview;
   /** Its voters that work. */
@@ -62,7 +68,7 @@ export interface Margin {
 export function marginsOf(cluster: ClusterOverview, assumedDown: readonly string[] = []): Margin[] {
   const absent = new Set([...absentNodes(cluster), ...assumedDown]);
   return cluster.partitions
-    .filter(({ partitionId }) => partitionId !== 0)
+    .filter((each) => each.partitionId !== 0 && !isServiceAbsent(cluster, each))
     .map((partition) => {
       const stopped = findingsIn(cluster, partition).filter(isOutage);
       const works = (id: string): boolean =>

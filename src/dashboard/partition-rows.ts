@@ -3,7 +3,7 @@
 import { html } from 'lit-html';
 import type { ClusterOverview, PartitionOverview } from '../index.ts';
 import { differingNodes } from './differences.ts';
-import { absentNodes, findingsIn } from './margin.ts';
+import { absentNodes, findingsIn, isServiceAbsent } from './margin.ts';
 import { icon, nodeName } from './parts.ts';
 import { state } from './state.ts';
 import { isViewPartial, type Tone } from './verdict.ts';
@@ -130,6 +130,7 @@ export function rowsWithHealth(cluster: ClusterOverview): Row[] {
   const differences = differingNodes(cluster);
   function judge(partition: PartitionOverview): [Tone, string] {
     const { partitionId, leader, voters, learners, isAsleep } = partition;
+    if (isServiceAbsent(cluster, partition)) return ['warning', 'service absent'];
     if (voters.length === 0) return ['warning', 'no report'];
     if (leader === undefined) return isPartial ? ['warning', 'unknown'] : ['critical', 'no leader'];
     if (differences.has(partitionId)) return ['critical', 'replicas differ'];

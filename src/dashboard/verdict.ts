@@ -2,7 +2,7 @@
 // title of its tab. It says that all is well only on current, complete evidence.
 
 import type { ClusterOverview, Finding } from '../index.ts';
-import { isOutage, marginsOf } from './margin.ts';
+import { isOutage, isServiceAbsent, marginsOf } from './margin.ts';
 import {
   capitalized,
   formatAge,
@@ -62,7 +62,8 @@ export function isViewPartial({ nodes, partitions, findings }: ClusterOverview):
 }
 
 function clusterVerdict(cluster: ClusterOverview): Verdict {
-  const { nodeId, nodes, partitions, findings } = cluster;
+  const { nodeId, nodes, findings } = cluster;
+  const partitions = cluster.partitions.filter((each) => !isServiceAbsent(cluster, each));
   const problems = findings.filter(({ severity }) => severity !== 'info');
   const worst = problems.find(({ severity }) => severity === 'critical') ?? problems[0];
   const tone = worst?.severity ?? 'warning';

@@ -7,6 +7,7 @@ import { type Codec, decode, encode } from '../../src/base/codec.ts';
 import { type MapCommand, nextMap } from '../../src/cluster/map-commands.ts';
 import { mapCodec, mapCommandCodec, rangeStepCodec } from '../../src/cluster/map-format.ts';
 import { genesisState } from '../../src/cluster/system-state.ts';
+import { endsTopic } from '../../src/node/api/backup/known-ends.ts';
 import { packCut } from '../../src/node/api/backup/memory-format.ts';
 import { silenceTopic } from '../../src/node/api/backup/paused.ts';
 import { memoryTopic } from '../../src/node/api/backup/progress-exchange.ts';
@@ -107,6 +108,28 @@ export const mapDecoders: readonly Decoder[] = [
   described('partition-map', mapCodec, [system.map, map, namedMap]),
   described('hash-spaces', spacesCodec, [[{ partitionId: 7, space: 2 }]]),
   described('session-ages', agesCodec, [[{ partitionId: 1, marks: [{ index: 9, ageMs: 5_000 }] }]]),
+  described('stopped-ends', endsTopic.response, [
+    [
+      {
+        partitionId: 1,
+        index: 9,
+        term: 2,
+        reports: [
+          {
+            nodeId: 'a',
+            replicaId: 1,
+            isStopped: true,
+            currentTerm: 2,
+            commitIndex: 8,
+            termEnds: [{ index: 9, term: 2 }],
+            isChanging: false,
+            voters: [1, 2],
+            votersOutgoing: [],
+          },
+        ],
+      },
+    ],
+  ]),
   described('member-holds', holdsCodec, [[{ nodeId: 'c', generation: 7 }]]),
   described('skips', skipsCodec, [
     [{ partitionId: 1, index: 9, term: 2, split: { targetId: 3, version: 4 }, what: 'the split' }],

@@ -7,6 +7,7 @@ import { callRows } from '../calls.ts';
 import { sum } from '../history.ts';
 import { findingsOf, worstOf } from '../links.ts';
 import { type Column, countCell, listTable } from '../list-table.ts';
+import { isServiceAbsent } from '../margin.ts';
 import type { Page } from '../page.ts';
 import { emptyState, heading, statusBadge } from '../page-parts.ts';
 import { state } from '../state.ts';
@@ -17,7 +18,12 @@ export const servicesPage: Page = {
   view(_, cluster) {
     const { services: items = [] } = cluster;
     const columns = columnsOf(cluster);
-    return html`${heading({ title: 'Services' })}
+    const stopped = cluster.partitions.filter((each) => isServiceAbsent(cluster, each));
+    const absent = [...new Set(stopped.map(({ machine }) => machine))].map(
+      (name) =>
+        html`<p>${statusBadge('warning', 'service absent')} The cluster has <strong>${name}</strong>, but this node's image does not.</p>`,
+    );
+    return html`${heading({ title: 'Services' })}${absent}
       ${
         items.length === 0
           ? emptyState('This node has no services', 'They are those of its option machines.')

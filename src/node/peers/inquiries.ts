@@ -51,3 +51,13 @@ export async function tryCallPeer<Request, Response>(
     return undefined;
   }
 }
+
+/** Calls the peers at once, as `tryCallPeer` does. Resolves with the answers, in that order. */
+export async function askPeers<Request, Response>(
+  peers: Peers,
+  ids: readonly NodeId[],
+  call: PeerCall<Request, Response>,
+): Promise<Map<NodeId, Response>> {
+  const answers = await Promise.all(ids.map((id) => tryCallPeer(peers, id, call)));
+  return new Map(ids.flatMap((id, at) => (answers[at] === undefined ? [] : [[id, answers[at]]])));
+}

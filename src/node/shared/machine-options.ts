@@ -9,6 +9,7 @@ import { nodeIdRule } from '../../base/endpoint.ts';
 import { invalidOption, type KommanderError } from '../../base/errors.ts';
 import { isName } from '../../base/option-table.ts';
 import { isObject } from '../../base/plain-object.ts';
+import { unusedAssignment, unusedItems, unusedVariable } from '../../base/unused.ts';
 import { hasUnnamedKeys, type PartitionMap } from '../../cluster/partition-map.ts';
 import type { MachineFactory } from '../../ports/state-machine.ts';
 import type { NodeOptions } from './api/options.ts';
@@ -155,6 +156,13 @@ export function unrecordedNames(options: MachineOptions, map: PartitionMap): str
   ];
 }
 
+/** The machines that the map has, and the options do not. */
+export function lackedMachines(options: MachineOptions, map: PartitionMap): string[] {
+  return map.machines.flatMap((name, space) =>
+    name && !factoryOf(options, map, space) ? name : [],
+  );
+}
+
 /**
  * Detects a likely rename: `machines` has a name that the map lacks, and lacks one that the map
  * has. The renamed machine would get new, empty partitions, and its state would seem lost.
@@ -166,12 +174,14 @@ export function renamingRefusal(
   const added = [...options.machines.keys()].find(
     (name) => spaceOfName(options, map, name) === undefined,
   );
-  const missingName = map.machines.find(
-    (name, space) => name !== undefined && factoryOf(options, map, space) === undefined,
+  const declared = process.env[unusedVariable];
+  const missingNames = lackedMachines(options, map).filter(
+    (name) => !unusedItems(declared).includes(name),
   );
+  const [missingName] = missingNames;
   if (added === undefined || missingName === undefined) return undefined;
   return invalidOption(
     'machines',
-    `has the new name "${added}" and lacks "${missingName}", under which the cluster has stored a state. A renamed machine must keep its name here, as in { ${missingName}: ${added} }${addressedName(options.machines.get(added)) ? ', and in its definition' : ''}. To give "${missingName}" up, deploy without both, and call removeMachine`,
+    `has the new name "${added}" and lacks "${missingName}", under which the cluster has stored a state. A renamed machine must keep its name here, as in { ${missingName}: ${added} }${addressedName(options.machines.get(added)) ? ', and in its definition' : ''}. If "${added}" is another service, set ${unusedAssignment(declared, missingNames)}, which keeps the data. To give "${missingName}" up, deploy without both, and call removeMachine`,
   );
 }

@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
+import { verdictOf } from '../../../src/dashboard/verdict.ts';
 import { defineMachine, type NodeOptions } from '../../../src/index.ts';
 import { restoreBackup } from '../../../src/offline/backup/restore.ts';
 import { sqlite } from '../../../src/sqlite/index.ts';
@@ -77,6 +78,11 @@ test('a rollback without a service is ready, and a new release without it is not
     findings.map(({ cause }) => cause),
     ['service-absent', 'service-absent'],
   );
+  const overview = await cluster.drive(cluster.node('a').overview());
+  assert.match(
+    verdictOf({ cluster: overview, answeredMs: 0, nowMs: 0 }).headline,
+    /lacks "tables"/,
+  );
   // From here on, a release without them loses nothing.
   await deploy({ machines: { visits: hotfix } });
   await deploy({ machines: all });
@@ -104,11 +110,10 @@ test('a node that cannot get the data of an absent service is not ready, and say
   await assert.rejects(cluster.drive(cluster.node('c').waitForReady({ timeoutMs })), lacksData);
   for (const _ of ['restarted', 'again']) await assert.rejects(deploy(emptied, 'c'), lacksData);
   assert.deepEqual(['a', 'c'].map(isServing), [true, false]);
-  const { findings } = await cluster.drive(cluster.node('c').explain());
-  assert.match(
-    findings.flatMap(({ evidence }) => evidence).join(),
-    /this node has none of its data/,
-  );
+  for (const id of 'ac') {
+    const { findings } = await cluster.drive(cluster.node(id).explain());
+    assert.match(findings.flatMap(({ evidence }) => evidence).join(), /data is missing on c,/);
+  }
   await assert.rejects(
     cluster.drive(cluster.node('a').setMembers({ c: 'removed' }, { timeoutMs })),
     /lacks the service "tables"/,
@@ -157,6 +162,84 @@ test('the backup goes on without a service when its shipper dies', async (t) => 
   await cluster.drive(survivor.service(visits).add(undefined, { timeoutMs }));
   await cluster.run(8_000);
   assert.deepEqual(await countsIn(t, to), [2, 1, 1]);
+});
+
+for (const [event, replaced, dead] of [
+  ['a disk is replaced', 'c', ''],
+  ['two disks are replaced', 'cb', ''],
+  ['a voter dies', '', 'c'],
+] as const)
+  test(`the backup goes on without a service when ${event}, and the nodes restart`, async (t) => {
+    const to = memoryStore();
+    const { cluster, start } = await withAdded(t, { backup: { to } });
+    const emptied = temporaryDirectory(t);
+    const optionsOf = (id: string) => ({
+      machines: { visits },
+      ...(replaced.includes(id) && { stateDirectory: join(emptied, id) }),
+    });
+    for (const id of 'abc') await cluster.crash(id);
+    for (const id of 'abc') await start(id, { machines: { visits } });
+    await cluster.run(10_000);
+    for (const id of replaced) {
+      await cluster.crash(id);
+      await cluster.seat(id).disk.wipe();
+      await start(id, optionsOf(id));
+      await cluster.run(3_000);
+      await cluster.drive(cluster.node('a').readmit(id));
+      await cluster.run(3_000);
+    }
+    for (const id of 'abc') await cluster.crash(id);
+    for (const id of 'abc') if (id !== dead) await start(id, optionsOf(id));
+    await cluster.makeLeader('b', 0);
+    await cluster.drive(cluster.node('a').service(visits).add(undefined, { timeoutMs }));
+    await cluster.run(8_000);
+    assert.deepEqual(await countsIn(t, to), [2, 1, 1]);
+    const { findings } = await cluster.drive(cluster.node('a').explain());
+    const { severity } = findings.find(({ cause }) => cause === 'service-absent') ?? {};
+    assert.equal(severity, replaced.length === 2 ? 'critical' : 'warning');
+  });
+
+test('a release may add a service while another is declared as unused', async (t) => {
+  const { cluster, deploy, start } = await withAdded(t);
+  await deploy({ machines: { visits } });
+  const machines = { visits, hotfix };
+  await assert.rejects(start('a', { machines }), /renamed.*KOMMANDER_UNUSED=tables,waiting/);
+  process.env.KOMMANDER_UNUSED = 'tables,waiting';
+  try {
+    for (const id of 'abc') await start(id, { machines });
+    const added = cluster.node('a').service(hotfix);
+    assert.equal(await cluster.drive(added.add(undefined, { timeoutMs })), 1);
+  } finally {
+    delete process.env.KOMMANDER_UNUSED;
+  }
+  await deploy({ machines: { ...all, hotfix } });
+  assert.deepEqual(await addToAll(cluster), [2, 2, 2]);
+});
+
+test('messages to an absent service hold only the call that has sent them', async (t) => {
+  const fines = defineMachine({ name: 'fines', initial: () => ({}), commands: { add() {} } });
+  const loans = defineMachine({
+    name: 'loans',
+    initial: () => ({}),
+    commands: {
+      lend() {},
+      fine: (_, __: undefined, context) => void context.send(fines.commands.add, undefined),
+    },
+  });
+  const { cluster, deploy } = await withAdded(t);
+  const wait = { waitForMessages: true, timeoutMs };
+  const service = () => cluster.node('c').service(loans);
+  await deploy({ machines: { ...all, loans } });
+  await cluster.drive(service().lend(undefined, wait));
+  await deploy({ machines: { ...all, loans, fines } });
+  await cluster.drive(service().fine(undefined, wait));
+  await deploy({ machines: { ...all, loans } }, 'ab');
+  const once = { idempotencyKey: 'fine' };
+  await cluster.drive(service().fine(undefined, once));
+  await deploy({ machines: { ...all, loans } }, 'c');
+  await cluster.drive(service().lend(undefined, wait));
+  const again = service().fine(undefined, { ...once, ...wait });
+  await assert.rejects(cluster.drive(again), { code: 'WAIT_TIMEOUT' });
 });
 
 for (const isCompacted of [false, true])

@@ -3,7 +3,8 @@
 // before they are deployed. After each deployment, the tables must be those that plain SQLite gets
 // from the same files. A release that would lose something must be refused, and a harmless one must
 // not. Where a refusal offers KOMMANDER_UNUSED, the operator sets it if it is true. One
-// release adds a third service, is rolled back, and is deployed again.
+// release adds a third service, is rolled back, and is deployed again. In between, a disk is
+// replaced and the nodes restart, which must not stop the backup.
 
 import { isDeepStrictEqual } from 'node:util';
 import { isKommanderError } from '../../../src/base/errors.ts';
@@ -15,6 +16,7 @@ import { type SqlDriver, sqlCalls, sqlDriver } from '../../../src/sqlite/index.t
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import { profiles } from '../../../src/testing/simulation/plan/profiles.ts';
 import { type AnyService, TestBuilds } from '../../support/builds.ts';
+import { memoryStore } from '../../support/memory-store.ts';
 import {
   attachedSql,
   type Column,
@@ -42,6 +44,7 @@ const counters = {
   migratedFirst: 'files have run before their release was deployed',
   migrationRefused: 'files were refused before their release was deployed',
   declared: 'the operator has said that a build does not use what is gone',
+  backedUp: 'the backup has gone on while a service was absent',
   serviceReturned: 'an added service was rolled back, and has continued',
 } as const;
 type Run = ModelRun<keyof typeof counters>;
@@ -239,6 +242,10 @@ class Operator {
       ),
     );
     run.check(!isHalted(), 'An image that the cluster has run becomes ready', () => 'no node is');
+    run.replaceDisk();
+    await run.sleep(this.#client.random.below(4_000));
+    await roll({ ...without });
+    await this.#awaitBackup();
     await roll(added);
     await this.#until(async ({ node }) => {
       const text = await node.service(notes).text();
@@ -246,6 +253,22 @@ class Operator {
       return true;
     });
     run.count('serviceReturned');
+  }
+
+  /** Faults may delay the backup, but not while all members answer, and have been readmitted. */
+  async #awaitBackup(): Promise<void> {
+    const { run } = this.#platform;
+    const startMs = run.nowMs();
+    let troubledMs = startMs;
+    await this.#until(async ({ node }) => {
+      const { findings, backup } = await node.overview();
+      if (findings.some(({ cause }) => cause !== 'service-absent' && cause !== 'backup-behind'))
+        troubledMs = run.nowMs();
+      const isStuck = run.nowMs() - troubledMs > 15_000;
+      run.check(!isStuck, 'An absent service does not stop the backup', () => `${backup?.failure}`);
+      return backup?.newestCutMs !== undefined && backup.ageMs + 500 < run.nowMs() - startMs;
+    });
+    run.count('backedUp');
   }
 
   async #goBack(): Promise<void> {
@@ -389,6 +412,7 @@ export const model: Model<StateMachine, keyof typeof counters> = {
       unused: '',
       hadNotes: false,
     };
+    const backup = { to: memoryStore() };
     const disks = new Map<object | undefined, Map<string, string>>();
     return {
       stateMachine: () => ({ apply() {}, snapshot: () => new Uint8Array(0), restore() {} }),
@@ -404,7 +428,7 @@ export const model: Model<StateMachine, keyof typeof counters> = {
         };
         process.env.KOMMANDER_UNUSED = platform.unused;
         platform.started.set(nodeId, { image, machines });
-        return { machines, [keptBuildsKey]: kept };
+        return { machines, backup, [keptBuildsKey]: kept };
       },
       expectsRefusal(nodeId, error) {
         const { image } = platform.started.get(nodeId) ?? {};

@@ -2,16 +2,21 @@
 // machine (docs/internals/backups.md#partitions-without-their-machine). The end must include every
 // committed entry, and no entry that a later leader could replace. Pure.
 
+import { isDeepStrictEqual } from 'node:util';
+import { isRetired, type Roster } from '../../../cluster/roster.ts';
 import type { LogPosition } from '../../../raft/log.ts';
 import { voteResult } from '../../../raft/quorum.ts';
-import type { LogIndex } from '../../../raft/types.ts';
-import type { LogReport } from '../state/backup.ts';
+import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
+import type { LogReport, StoppedEnd } from '../state/backup.ts';
 
 /** Undefined if the partition can still commit, or the logs of silent voters would be needed. */
-export function stoppedEndOf(reports: readonly LogReport[]): LogPosition | undefined {
+export function stoppedEndOf(
+  roster: Roster,
+  reports: readonly LogReport[],
+): LogPosition | undefined {
   const [best] = reports.toSorted((a, b) => b.commitIndex - a.commitIndex);
-  if (best === undefined || !blocksQuorum(best, reports)) return undefined;
-  const voterIds = new Set([...best.voters, ...best.votersOutgoing]);
+  if (best === undefined || !blocksQuorum(roster, best, reports)) return undefined;
+  const voterIds = new Set(voterIdsOf(best).filter((id) => !isRetired(roster, id)));
   const voters = reports.filter(({ replicaId }) => voterIds.has(replicaId));
   // Whoever could win an election has all committed entries (§5.4.1).
   const electable = voters.filter((one) => {
@@ -33,10 +38,39 @@ export function stoppedEndOf(reports: readonly LogReport[]): LogPosition | undef
   return areAllKnown ? common : undefined;
 }
 
-/** Whether every quorum of the voters that `view` names needs a stopped replica. */
-export function blocksQuorum(view: LogReport, reports: readonly LogReport[]): boolean {
-  const stopped = reports.filter(({ isStopped }) => isStopped);
-  return voteResult(view, new Map(stopped.map(({ replicaId }) => [replicaId, false]))) === 'lost';
+/**
+ * Whether an end that was found earlier is still right: nothing can have been committed without the
+ * replicas that are unchanged. If only retired replicas had it, the backup has the last copy, and
+ * must not go on to replace that.
+ */
+export function stillHolds(
+  roster: Roster,
+  end: StoppedEnd,
+  reports: readonly LogReport[],
+): boolean {
+  const unchanged = reports.filter((each) => end.reports.some((it) => isDeepStrictEqual(it, each)));
+  const holders = end.reports.filter((each) => endOfTerm(each, end.term) >= end.index);
+  return (
+    holders.some(({ replicaId }) => !isRetired(roster, replicaId)) &&
+    end.reports.every((view) => blocksQuorum(roster, view, unchanged))
+  );
+}
+
+/** Whether every quorum of the voters that `view` names needs a stopped or retired replica. */
+export function blocksQuorum(
+  roster: Roster,
+  view: LogReport,
+  reports: readonly LogReport[],
+): boolean {
+  const stopped = reports.flatMap(({ isStopped, replicaId }) => (isStopped ? replicaId : []));
+  const silent = [...stopped, ...voterIdsOf(view).filter((id) => isRetired(roster, id))];
+  return (
+    stopped.length > 0 && voteResult(view, new Map(silent.map((id) => [id, false]))) === 'lost'
+  );
+}
+
+function voterIdsOf({ voters, votersOutgoing }: LogReport): ReplicaId[] {
+  return [...voters, ...votersOutgoing];
 }
 
 /** 0 if the report names no entry of that term. */

@@ -2,10 +2,7 @@
 // release that has added a service. Such a replica is stopped: it neither votes nor applies. So the
 // backup reads the stored logs of all nodes, and `stopped-end.ts` says how far they count.
 
-import { isDeepStrictEqual } from 'node:util';
-import { flag, list, optional, record, text, whole } from '../../../base/codec.ts';
-import { isKommanderError } from '../../../base/errors.ts';
-import { memberCountMax } from '../../../base/node-limits.ts';
+import { list, optional, record, whole } from '../../../base/codec.ts';
 import { partitionCountMax } from '../../../cluster/hash-ranges.ts';
 import { changeOf, machineField } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -15,7 +12,7 @@ import { type LogPosition, termAt } from '../../../raft/log.ts';
 import { changedConfState } from '../../../raft/membership.ts';
 import { type Entry, EntryKind, type LogIndex, payloadOf } from '../../../raft/types.ts';
 import { roundTripLimits } from '../../control/index.ts';
-import { callPeer, connectedIds, type Topic } from '../../peers/index.ts';
+import { askPeers, connectedIds, type Topic, tryCallPeer } from '../../peers/index.ts';
 import {
   entriesAfterSkips,
   feedLimits,
@@ -26,41 +23,38 @@ import {
   pageTopic,
   partitionWithLog,
 } from '../../replica/index.ts';
+import type { WaitLimits } from '../../shared/index.ts';
 import type { LogReport } from '../state/backup.ts';
 import type { Api } from '../state/context.ts';
+import { endsTopic, keepEnds, logReportCodec } from './known-ends.ts';
 import { type BackupWork, backupCallLimits, notCopiedError } from './local-copies.ts';
-import { blocksQuorum, endOfTerm, stoppedEndOf } from './stopped-end.ts';
-
-/** Far more terms than the uncommitted end of a log has. */
-const termsMax = 4_096;
+import { blocksQuorum, endOfTerm, stillHolds, stoppedEndOf } from './stopped-end.ts';
 
 /** Where the backup ends those of these partitions that are stopped for lack of their machine. */
 export async function findStoppedEnds(
   work: BackupWork,
   leaderlessIds: readonly PartitionId[],
 ): Promise<Map<PartitionId, LogIndex>> {
-  const {
-    cluster: { map },
-    backups,
-  } = work.api;
+  const { map, roster } = work.api.cluster;
   const ids = leaderlessIds.filter((id) => machineField(map, id).machine && !changeOf(map, id));
-  const answers = ids.length === 0 ? [] : await askForLogs(work, ids);
-  const ends = new Map<PartitionId, LogIndex>();
-  for (const [at, id] of ids.entries()) {
+  if (ids.length === 0) return new Map();
+  const [answers, told] = await Promise.all([
+    askAll(work, logsTopic, ids),
+    askAll(work, endsTopic, undefined),
+  ]);
+  const known = Map.groupBy(told.flat(), ({ partitionId }) => partitionId);
+  const ends = ids.flatMap((partitionId, at) => {
     const reports = answers.flatMap((each) => each[at] ?? []);
-    const former = backups.stoppedEnds.get(id);
-    const found = stoppedEndOf(reports);
-    // A voter may have gone down since. Nothing was committed without those that are unchanged.
-    const unchanged = reports.filter((each) =>
-      former?.reports.some((it) => isDeepStrictEqual(it, each)),
-    );
-    const stillHolds = former?.reports.every((view) => blocksQuorum(view, unchanged));
-    const end = found ? { ...found, reports } : stillHolds ? former : undefined;
-    if (end === undefined) continue;
-    backups.stoppedEnds.set(id, end);
-    ends.set(id, end.index);
-  }
-  return ends;
+    const found = stoppedEndOf(roster, reports);
+    const valid = (known.get(partitionId) ?? []).filter((end) => stillHolds(roster, end, reports));
+    // The log of a new disk is empty, and says nothing about the voters.
+    const withLog = reports.filter(({ voters }) => voters.length > 0);
+    if (found) valid.unshift({ partitionId, ...found, reports: withLog });
+    // The backup may already have the highest.
+    return valid.sort((a, b) => b.index - a.index)[0] ?? [];
+  });
+  keepEnds(work.api, ends);
+  return new Map(ends.map(({ partitionId, index }) => [partitionId, index]));
 }
 
 /** Finds the ends while all voters answer, so that this node can follow a shipper that dies. */
@@ -79,7 +73,9 @@ export async function sourceWithoutMachine(
   work: BackupWork,
   partitionId: PartitionId,
 ): Promise<LogPosition & { readonly nodeId: NodeId }> {
-  const reports = (await askForLogs(work, [partitionId])).flatMap(([report]) => report ?? []);
+  const reports = (await askAll(work, logsTopic, [partitionId])).flatMap(
+    ([report]) => report ?? [],
+  );
   const sorted = reports.toSorted((a, b) => b.commitIndex - a.commitIndex);
   // The entries after the copy are needed too, so a log that has fallen behind will not do.
   const [best] = sorted;
@@ -88,7 +84,8 @@ export async function sourceWithoutMachine(
   const running = sorted.find(
     (each) => !each.isStopped && endOfTerm(each, term) >= best.commitIndex,
   );
-  const { nodeId, commitIndex } = blocksQuorum(best, reports) ? best : (running ?? best);
+  const isBlocked = blocksQuorum(work.api.cluster.roster, best, reports);
+  const { nodeId, commitIndex } = isBlocked ? best : (running ?? best);
   return { nodeId, index: commitIndex, term };
 }
 
@@ -117,17 +114,14 @@ export async function storedEntries(
   const request = { partitionId, fromIndex, index, term };
   let isCompacted = false;
   for (const nodeId of nodeIdsOf(work.api)) {
-    const answer = await ask(work, nodeId, { topic: entriesTopic, request });
+    const call = { topic: entriesTopic, request, limits: callLimitsOf(work) };
+    const answer = await tryCallPeer(work.api.peers, nodeId, call);
     if (answer?.kind === 'page') return answer.entries;
     isCompacted ||= (answer?.firstIndex ?? 0) > fromIndex;
   }
   if (isCompacted) return undefined;
   throw notCopiedError(partitionId, `no node that answers has its entry ${fromIndex}`);
 }
-
-/** During a readmission, a node has two replicas. */
-const replicaIds = list(whole, 2 * memberCountMax);
-const position = { index: whole, term: whole };
 
 type LogReports = readonly (LogReport | undefined)[];
 
@@ -136,22 +130,7 @@ const logsTopic: Topic<readonly PartitionId[], LogReports, Api> = {
   callLimit: 'upkeep',
   isReadOnly: true,
   request: list(whole, partitionCountMax),
-  response: list(
-    optional(
-      record<LogReport>({
-        nodeId: text,
-        replicaId: whole,
-        isStopped: flag,
-        currentTerm: whole,
-        commitIndex: whole,
-        termEnds: list(record<LogPosition>(position), termsMax),
-        isChanging: flag,
-        voters: replicaIds,
-        votersOutgoing: replicaIds,
-      }),
-    ),
-    partitionCountMax,
-  ),
+  response: list(optional(logReportCodec), partitionCountMax),
   async answer(api, ids) {
     const { ownStoppedLogs } = api.backups;
     const reports: (LogReport | undefined)[] = [];
@@ -174,7 +153,12 @@ type EntriesRequest = LogPosition & {
 const entriesTopic: Topic<EntriesRequest, PageAnswer, Api> = {
   name: 'backup-stored-entries',
   isReadOnly: true,
-  request: record<EntriesRequest>({ ...position, partitionId: whole, fromIndex: whole }),
+  request: record<EntriesRequest>({
+    index: whole,
+    term: whole,
+    partitionId: whole,
+    fromIndex: whole,
+  }),
   response: pageTopic.response,
   async answer(api, { partitionId, fromIndex, index, term }) {
     const partition = partitionWithLog(api.replicas, partitionId);
@@ -189,7 +173,11 @@ const entriesTopic: Topic<EntriesRequest, PageAnswer, Api> = {
 };
 
 /** The calls by which a backup reads stopped partitions. */
-export const stoppedTopics: readonly Topic<unknown, unknown, Api>[] = [logsTopic, entriesTopic];
+export const stoppedTopics: readonly Topic<unknown, unknown, Api>[] = [
+  logsTopic,
+  endsTopic,
+  entriesTopic,
+];
 
 async function reportOf(api: Api, partition: Partition): Promise<LogReport> {
   const { id: replicaId, currentTerm, confIndex, log } = partition.raft;
@@ -242,30 +230,20 @@ async function pageOf(
   throw notCopiedError(partitionId, `its entry ${fromIndex} is not stored on this node`);
 }
 
-async function askForLogs(
+/** The answers of this node and its peers, as far as their releases have the call. */
+async function askAll<Request, Response>(
   work: BackupWork,
-  request: readonly PartitionId[],
-): Promise<LogReports[]> {
-  const calls = nodeIdsOf(work.api).map((nodeId) =>
-    ask(work, nodeId, { topic: logsTopic, request }),
-  );
-  return (await Promise.all(calls)).map((reports) => reports ?? []);
+  topic: Topic<Request, Response, Api>,
+  request: Request,
+): Promise<Response[]> {
+  const call = { topic, request, limits: callLimitsOf(work) };
+  return [...(await askPeers(work.api.peers, nodeIdsOf(work.api), call)).values()];
 }
 
 function nodeIdsOf({ settings, peers }: Api): NodeId[] {
   return [settings.nodeId, ...connectedIds(peers)];
 }
 
-/** Undefined if the node does not answer, or its release lacks the call. */
-function ask<Request, Response>(
-  work: BackupWork,
-  nodeId: NodeId,
-  call: { readonly topic: Topic<Request, Response, Api>; readonly request: Request },
-): Promise<Response | undefined> {
-  const { control, peers } = work.api;
-  const limits = roundTripLimits({ control, limits: backupCallLimits(work) });
-  return callPeer(peers, nodeId, { ...call, limits }).catch((error: unknown) => {
-    if (!isKommanderError(error) || error.code === 'ABORTED') throw error;
-    return undefined;
-  });
+function callLimitsOf(work: BackupWork): WaitLimits {
+  return roundTripLimits({ control: work.api.control, limits: backupCallLimits(work) });
 }

@@ -135,8 +135,8 @@ export interface Facts {
     readonly obstacle: string | undefined;
     /** The machines that the asked node lacks on purpose, as after a rollback. */
     readonly absent: readonly string[];
-    /** Those of them whose data it has never got. */
-    readonly missed: readonly string[];
+    /** The machines of which most voters' disks were replaced or removed. */
+    readonly withoutQuorum: readonly string[];
     /** For each service, the indexes of its running build that the tables lack. */
     readonly missingIndexes: ReadonlyMap<string, readonly string[]>;
   };

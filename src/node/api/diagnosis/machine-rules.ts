@@ -9,8 +9,10 @@ import {
   type PartitionMap,
   partitionsOfSpace,
 } from '../../../cluster/partition-map.ts';
+import { isRetired } from '../../../cluster/roster.ts';
+import { isQuorum } from '../../../raft/quorum.ts';
 import { machinesAwaitingPartitions } from '../../control/index.ts';
-import { absentMachines, machineNameOf, missedMachineOf } from '../../replica/index.ts';
+import { absentMachines, machineNameOf } from '../../replica/index.ts';
 import type { Finding } from '../../shared/index.ts';
 import { messageText, spaceOfName } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
@@ -19,7 +21,7 @@ import { partitionFields } from './partition-rules.ts';
 
 export function machineFacts({
   settings,
-  cluster: { map },
+  cluster: { map, roster },
   control,
   replicas,
 }: Api): Pick<Facts, 'machines'> {
@@ -31,34 +33,48 @@ export function machineFacts({
     const names = partition.versionState?.facts._build?.missingIndexes ?? [];
     if (names.length > 0) missingIndexes.set(machineNameOf(replicas, partition), names);
   }
-  const missed = [...replicas.partitions.values()].flatMap(
-    (each) => missedMachineOf(replicas, each) ?? [],
-  );
+  const withoutQuorum = [...replicas.partitions.values()]
+    .filter(({ raft }) => !isQuorum(raft.confState, (id) => !isRetired(roster, id)))
+    .flatMap(({ id }) => machineField(map, id).machine ?? []);
   const obstacle = control.partitionWork.machineCreation.lastError?.message;
   return {
-    machines: { map, unplaced, obstacle, absent: absentMachines(replicas), missed, missingIndexes },
+    machines: {
+      map,
+      unplaced,
+      obstacle,
+      absent: absentMachines(replicas),
+      withoutQuorum,
+      missingIndexes,
+    },
   };
 }
 
 /** What a rollback has left behind. */
-export function rollbackFindings({ ownReport, machines }: Facts): Finding[] {
+export function rollbackFindings({ ownReport, machines, stores = new Map() }: Facts): Finding[] {
   if (machines === undefined) return [];
-  const { map, absent, missed, missingIndexes } = machines;
+  const { map, absent, withoutQuorum, missingIndexes } = machines;
   return [
-    ...absent.map(
-      (name): Finding => ({
+    ...absent.map((name): Finding => {
+      const emptyIds = [...stores].flatMap(([nodeId, reports]) =>
+        reports.some(({ kind, message }) => kind === 'noData' && message === name) ? nodeId : [],
+      );
+      const isLost = emptyIds.length > 1 && withoutQuorum.includes(name);
+      const advice = isLost
+        ? 'Most of its copies are lost, so it cannot continue by itself. Restore a backup, or run `kommander recover` on the remaining disks'
+        : `Deploy an image that has "${name}", and it continues; until then, its replicas cannot move to other nodes or disks`;
+      return {
         cause: 'service-absent',
-        severity: 'warning',
+        severity: isLost ? 'critical' : 'warning',
         ...partitionFields(partitionsOfSpace(map, map.machines.indexOf(name))),
         summary: `the image of node ${ownReport.nodeId} lacks "${name}", so calls of that service fail`,
         evidence: [
-          missed.includes(name)
-            ? 'this node has none of its data, and is not ready; keep the disks of the others, and deploy there first'
+          emptyIds.length > 0
+            ? `its data is missing on ${listed(emptyIds.sort())}, which cannot become ready; keep the disks of the others, and deploy there first`
             : 'its replicas are stopped, and keep their data',
         ],
-        nextStep: `Deploy an image that has "${name}", and it continues; until then, its replicas cannot move to other nodes or disks. To delete its data instead, call node.removeMachine('${name}').`,
-      }),
-    ),
+        nextStep: `${advice}. To delete its data instead, call node.removeMachine('${name}').`,
+      };
+    }),
     ...Array.from(
       missingIndexes,
       ([name, indexes]): Finding => ({

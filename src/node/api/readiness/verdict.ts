@@ -24,7 +24,7 @@ import {
   lacksMachine,
   lacksVoters,
   machineNameOf,
-  missedMachineOf,
+  machineWithoutData,
   reviewImages,
 } from '../../replica/index.ts';
 import type { Api } from '../state/context.ts';
@@ -94,7 +94,9 @@ export function isServing(api: Api): boolean {
   if (buildReasons(api).length > 0 || standbyProblem(api.control) !== undefined) return false;
   return [...replicas.partitions.values()].every((partition) => {
     if (partition.stopError !== undefined)
-      return lacksMachine(replicas, partition.id) && !missedMachineOf(replicas, partition);
+      return isOfAbsentMachine(replicas, partition.id)
+        ? !machineWithoutData(replicas, partition)
+        : lacksMachine(replicas, partition.id);
     if (partition.trouble?.kind === 'locked') return false;
     if (lacksVoters(replicas, partition)) return true;
     // Why the replica is catching up. `absent`: the node was running, and has missed entries.
@@ -128,7 +130,7 @@ function buildReasons({ replicas, cluster }: Api): string[] {
 function problemOf(api: Api, partition: Partition): string | undefined {
   if (partition.stopError !== undefined) {
     if (!isOfAbsentMachine(api.replicas, partition.id)) return 'has stopped';
-    const name = missedMachineOf(api.replicas, partition);
+    const name = machineWithoutData(api.replicas, partition);
     return name && `lacks the data of "${name}", which is copied only by images with that service`;
   }
   if (!hasReplica(partition)) return undefined;

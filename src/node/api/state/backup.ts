@@ -212,6 +212,7 @@ export interface LogReport extends VoterSets {
 
 /** The entry up to which a backup has a stopped partition, and the logs from which that follows. */
 export interface StoppedEnd extends LogPosition {
+  readonly partitionId: PartitionId;
   readonly reports: readonly LogReport[];
 }
 

@@ -191,7 +191,7 @@ export function newReplicas(
       own: '',
       known: [],
       absentNames: [],
-      missedNames: undefined,
+      namesWithoutData: undefined,
       ofPeers: new Map(),
       askTick: 0,
     },
@@ -202,7 +202,7 @@ export function newReplicas(
 /** Receives the trace events of the cores. */
 export type CoreTrace = (partitionId: PartitionId, event: TraceEvent) => void;
 
-/** By which a node tells a rollback from a release that has lost a machine. @owner replica/loop */
+/** Tells a rollback from a release that has lost a machine. @owner replica/images.ts */
 interface Images {
   /** A hash of the names and the code of this node's machines. */
   own: string;
@@ -212,7 +212,7 @@ interface Images {
    * The machines that this disk has lacked ever since its first map with machines. Until the start
    * after that map it is undefined, which stands for all that the node lacks.
    */
-  missedNames: readonly string[] | undefined;
+  namesWithoutData: readonly string[] | undefined;
   /** The machines that this node is meant to lack, whatever its image. */
   absentNames: readonly string[];
   /** The machines that each peer was meant to lack when it was last asked. */

@@ -53,7 +53,7 @@ export const metaKeys = {
   missedEntries: 'missed-entries-',
   /** With a partition's id after it: the first entry that the saved state may lack, or 0. */
   untakenEntry: 'untaken-entry-',
-  /** The sets of machines that the cluster has run (`replica/loop/images.ts`). */
+  /** The sets of machines that the cluster has run (`replica/images.ts`). */
   images: 'images',
   /** How old the entries of the session tables are (`sessions/ages.ts`). */
   sessionAges: 'session-ages',
@@ -73,6 +73,8 @@ export const metaKeys = {
    */
   backupCuts: 'backup-cuts',
   backupMaps: 'backup-maps',
+  /** Where the backup ends the partitions of absent services (`api/backup/known-ends.ts`). */
+  stoppedEnds: 'stopped-ends',
   /** The level of release that all members are known to have (`peers/features.ts`). */
   clusterLevel: 'cluster-level',
   /** The other members that have `holdGeneration` (`holds.ts`). */

@@ -8,6 +8,7 @@ import type { OldStore } from '../../../../src/offline/recovery/survivors.ts';
 import type { CommittedEntry, StateMachine } from '../../../../src/ports/state-machine.ts';
 import type { NodeId } from '../../../../src/ports/transport.ts';
 import { type Clients, pause, think } from '../../../../src/testing/simulation/clients/clients.ts';
+import { injectFault } from '../../../../src/testing/simulation/faults/faults.ts';
 import { oneOf, randomStreamOf } from '../../../../src/testing/simulation/plan/options.ts';
 import type { ProfileName } from '../../../../src/testing/simulation/plan/profiles.ts';
 import { restartProcess } from '../../../../src/testing/simulation/processes/node-processes.ts';
@@ -118,6 +119,11 @@ function runOf(world: World, counts: Record<string, number>): ModelRun {
     },
     get timeCorrectionCount() {
       return world.coverage.timeCorrected;
+    },
+    replaceDisk() {
+      const atMs = world.time.monotonicMs();
+      const random = randomStreamOf(world.settings.seed, `disk ${atMs}`);
+      world.time.setTimer(0, () => injectFault(world, { number: 0, atMs, kind: 'wipe', random }));
     },
     diskOf: (nodeId) => world.hosts.get(nodeId)?.durableView,
     isLost: (nodeId) => world.hosts.get(nodeId)?.isLost === true,

@@ -7,9 +7,13 @@
 import { nothing, record, text, whole } from '../../../../base/codec.ts';
 import { isKommanderError, UntypedKommanderError } from '../../../../base/errors.ts';
 import { hashEnd, hashOfKey, partitionOfHash } from '../../../../cluster/hash-ranges.ts';
+import type { PartitionId } from '../../../../ports/wal.ts';
+import { EntryKind, type LogIndex } from '../../../../raft/types.ts';
+import type { Timestamp } from '../../../../time/timestamp.ts';
 import { retry, type Topic } from '../../../peers/index.ts';
 import {
   type Addressed,
+  absentMachines,
   addressed,
   callLeader,
   checkedRead,
@@ -19,9 +23,10 @@ import {
   partitionOf,
   readHere,
   routedVersion,
+  servePage,
 } from '../../../replica/index.ts';
 import type { WaitOptions } from '../../../shared/index.ts';
-import { limitsOf, nowMs, spaceOfName, waited } from '../../../shared/index.ts';
+import { limitsOf, nowMs, payloadTimestamp, spaceOfName, waited } from '../../../shared/index.ts';
 import type { Api } from '../../state/context.ts';
 import type { SendingCommand } from '../../state/services/messages.ts';
 import { readOutbox, relayOf } from './relay.ts';
@@ -85,16 +90,31 @@ export const messagesTopic: Topic<DeliveryRequest, void, Api> = {
     const limits = checkedRead(replicas, { timeoutMs });
     if (partition.applyState.lastApplied < index)
       await readHere(replicas, partition, limits, rangeVersion);
+    // Earlier messages to an absent service would hold every later call of their key.
+    const sentAt =
+      absentMachines(replicas).length > 0 ? await timestampAt(api, partitionId, index) : 0;
     if (!isAtVersion(partition, rangeVersion)) throw partitionMoved(partitionId);
     // A service without a name has no messages to wait for.
     if (partition.versionState?.facts.hasName !== true) return;
     const relay = relayOf(api, partition);
     if (relay === undefined) throw partitionMoved(partitionId);
     await waited<true>(limits, (wait) => {
-      relay.waits.add(wait, { key, index: partition.applyState.lastApplied });
+      relay.waits.add(wait, { key, index: partition.applyState.lastApplied, sentAt });
       // The relay is the leader's state for delivering messages. It reads the unsent ones from the
       // partition's state, and ends the wait if none of this key is left.
       void readOutbox(api, relay);
     });
   },
 };
+
+/** 0 if the log does not have that entry. */
+async function timestampAt(
+  { replicas }: Api,
+  partitionId: PartitionId,
+  fromIndex: LogIndex,
+): Promise<Timestamp> {
+  const waiting = { signal: undefined, waitsIndefinitely: false };
+  const page = await servePage(replicas, { partitionId, fromIndex, waitMs: 0 }, waiting);
+  const entry = page.kind === 'page' ? page.entries[0] : undefined;
+  return entry?.kind === EntryKind.normal && entry.end > entry.start ? payloadTimestamp(entry) : 0;
+}

@@ -89,6 +89,7 @@ export function relayOf(api: Api, partition: Partition): Relay | undefined {
     // Starts as after a failed read, so that the next tick reads the journal if nothing else does.
     readState: 'failed',
     unsettledByKey: new Map(),
+    unaddressed: new Set(),
     awaitingReplies: new Set(),
     unparsed: new Map(),
     parsing: new Map(),
@@ -194,6 +195,7 @@ function enqueue(api: Api, relay: Relay, outboxItem: OutboxPage['messages'][numb
   const fromHash = Math.min(senderHash, range.endHash - 1);
   const message = { ...outboxItem.message, fromHash, hash: hashOfKey(key, map.keyRouting) };
   unsettledByKey.set(from, (unsettledByKey.get(from) ?? new Set<Relayed>()).add(message));
+  if (outboxItem.receiver === undefined) relay.unaddressed.add(message);
   const recipient =
     outboxItem.receiver && recipientOf(api, relay, outboxItem.receiver, message.hash);
   if (recipient === undefined) return;
@@ -311,11 +313,13 @@ function send(api: Api, relay: Relay, recipient: Recipient): void {
  * key and log index. Once the journal is read up to that index, the wait covers the key's messages
  * up to the position read, and no later ones.
  */
-function settleWaits({ waits, readIndex, position, unsettledByKey }: Relay): void {
+function settleWaits({ waits, readIndex, position, unsettledByKey, unaddressed }: Relay): void {
   waits.settle((wanted: WantedMessages) => {
     if (readIndex < wanted.index) return undefined;
     wanted.position ??= position;
-    const [first] = unsettledByKey.get(wanted.key) ?? [];
+    const counts = (each: Relayed): boolean =>
+      each.timestamp >= wanted.sentAt || !unaddressed.has(each);
+    const first = unsettledByKey.get(wanted.key)?.values().find(counts);
     // True ends the wait, and undefined lets it continue.
     return first === undefined || first.position > wanted.position || undefined;
   });

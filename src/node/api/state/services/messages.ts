@@ -11,6 +11,7 @@ import type { PartitionMap } from '../../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../../ports/wal.ts';
 import type { LogIndex, Term } from '../../../../raft/types.ts';
 import type { Delivered, Relayed } from '../../../../services/service/message-formats.ts';
+import type { Timestamp } from '../../../../time/timestamp.ts';
 import type { Partition } from '../../../replica/index.ts';
 import type { Waits } from '../../../shared/index.ts';
 
@@ -38,6 +39,8 @@ export interface Relay {
    * journal.
    */
   readonly unsettledByKey: Map<string, Set<Relayed>>;
+  /** The unsettled messages to services that this node lacks. */
+  readonly unaddressed: Set<Relayed>;
   /**
    * The unsettled messages that have failed, and whose answers (the messages that tell their
    * senders) have yet to run.
@@ -59,6 +62,8 @@ export interface Relay {
 export interface WantedMessages {
   readonly key: string;
   readonly index: LogIndex;
+  /** Messages to absent services count only from this timestamp on. */
+  readonly sentAt: Timestamp;
   /** The last of their positions, once the journal has been read that far. */
   position?: number;
 }

@@ -2,21 +2,24 @@
 // has lost the machine by mistake. The first must become ready, and the second must halt its
 // rollout. So each node remembers the images that the cluster has run. An image is the names of
 // the option `machines`, with their code (docs/internals/builds.md#images-without-a-service).
+//
+// A machine is "lacked" if the cluster has it, and this node's image does not. If that is intended,
+// it is also "absent", and the node may be ready. But it is not ready if its disk is newer than the
+// absence, and so "without data".
 
 import { hash } from 'node:crypto';
-import { decode, encode, list, nothing, optional, record, text } from '../../../base/codec.ts';
-import { isKommanderError } from '../../../base/errors.ts';
-import { unusedItems, unusedVariable } from '../../../base/unused.ts';
-import { spaceCountMax } from '../../../cluster/hash-ranges.ts';
-import type { NodeId } from '../../../ports/transport.ts';
-import type { PartitionId } from '../../../ports/wal.ts';
-import { isQuorum } from '../../../raft/quorum.ts';
-import { callPeer, connectedIds, isGettingReplicas, type Topic } from '../../peers/index.ts';
-import { codeHashOf, factoryOf, limitsIn, machinesMax, metaKeys } from '../../shared/index.ts';
-import { spaceHere } from '../replicas.ts';
-import type { Replicas } from '../state/context.ts';
-import { isRunning, type Partition } from '../state/partition.ts';
-import { storeMetaLazily } from '../storage/queue.ts';
+import { decode, encode, list, nothing, optional, record, text } from '../../base/codec.ts';
+import { unusedItems, unusedVariable } from '../../base/unused.ts';
+import { spaceCountMax } from '../../cluster/hash-ranges.ts';
+import type { NodeId } from '../../ports/transport.ts';
+import type { PartitionId } from '../../ports/wal.ts';
+import { isQuorum } from '../../raft/quorum.ts';
+import { askPeers, connectedIds, isGettingReplicas, type Topic } from '../peers/index.ts';
+import { codeHashOf, lackedMachines, limitsIn, machinesMax, metaKeys } from '../shared/index.ts';
+import { spaceHere } from './replicas.ts';
+import type { Replicas } from './state/context.ts';
+import { isRunning, type Partition } from './state/partition.ts';
+import { storeMetaLazily } from './storage/queue.ts';
 
 const imagesMax = 256;
 
@@ -26,7 +29,7 @@ type Told = Pick<Replicas['images'], 'known' | 'absentNames'>;
 interface Stored extends Told {
   readonly own: string;
   readonly names: readonly string[];
-  readonly missedNames: readonly string[] | undefined;
+  readonly namesWithoutData: readonly string[] | undefined;
 }
 
 const toldFields = { known: list(text, imagesMax), absentNames: list(text, spaceCountMax) };
@@ -34,7 +37,7 @@ const storedCodec = record<Stored>({
   ...toldFields,
   own: text,
   names: list(text, machinesMax),
-  missedNames: optional(list(text, spaceCountMax)),
+  namesWithoutData: optional(list(text, spaceCountMax)),
 });
 
 /**
@@ -51,8 +54,10 @@ export function loadImages(replicas: Replicas, meta: ReadonlyMap<string, Uint8Ar
   const lacked = cluster.map.machines.flatMap((name) =>
     name === undefined || last.names.includes(name) ? [] : name,
   );
-  const missedNames = last.missedNames ?? (cluster.map.machines.length > 0 ? lacked : undefined);
-  images.missedNames = missedNames?.filter((name) => !settings.machines.has(name));
+  const namesWithoutData =
+    last.namesWithoutData ?? (cluster.map.machines.length > 0 ? lacked : undefined);
+  images.namesWithoutData = namesWithoutData?.filter((name) => !settings.machines.has(name));
+  // An image that lacked a machine by mistake was never ready, and does not count.
   const hasRun =
     node.incarnation > 1 &&
     (last.known.includes(last.own) || lacked.every((name) => last.absentNames.includes(name)));
@@ -67,7 +72,7 @@ export function loadImages(replicas: Replicas, meta: ReadonlyMap<string, Uint8Ar
 /** The machines of the cluster that this node lacks, and is meant to lack. */
 export function absentMachines(replicas: Replicas): string[] {
   const { own, known, absentNames } = replicas.images;
-  return lackedMachines(replicas).filter(
+  return lackedMachines(replicas.settings, replicas.cluster.map).filter(
     (name) => known.includes(own) || absentNames.includes(name),
   );
 }
@@ -82,10 +87,14 @@ export function isOfAbsentMachine(replicas: Replicas, partitionId: PartitionId):
  * The machine of a partition, if this disk was added or emptied while that was absent, and so has
  * none of its data. Were such a node ready, a rollout would go on to replace the remaining copies.
  */
-export function missedMachineOf(replicas: Replicas, { id, raft }: Partition): string | undefined {
-  if (raft.log.lastIndex > 0 || !isOfAbsentMachine(replicas, id)) return undefined;
-  const name = mappedMachineOf(replicas, id) ?? '';
-  return replicas.images.missedNames?.includes(name) === false ? undefined : name;
+export function machineWithoutData(
+  replicas: Replicas,
+  { id, raft }: Partition,
+): string | undefined {
+  const { settings, cluster, images } = replicas;
+  const name = raft.log.lastIndex > 0 ? undefined : mappedMachineOf(replicas, id);
+  const names = images.namesWithoutData ?? lackedMachines(settings, cluster.map);
+  return names.find((each) => each === name);
 }
 
 /**
@@ -136,16 +145,8 @@ export async function askForImages(
     request: undefined,
     limits: limitsIn(replicas, settings.electionMs),
   };
-  const calls = connectedIds(peers).map((peer) =>
-    callPeer(peers, peer, call).then(
-      (told) => ({ ...told, peer }),
-      (error: unknown) => {
-        if (!isKommanderError(error)) throw error;
-        return [];
-      },
-    ),
-  );
-  return (await Promise.all(calls)).flat();
+  const answers = await askPeers(peers, connectedIds(peers), call);
+  return Array.from(answers, ([peer, told]) => ({ ...told, peer }));
 }
 
 /** Answers with the images that have run, and the machines that this node is meant to lack. */
@@ -169,14 +170,11 @@ function mappedMachineOf(replicas: Replicas, partitionId: PartitionId): string |
   return replicas.cluster.map.machines[spaceHere(replicas, partitionId) ?? -1];
 }
 
-function lackedMachines({ settings, cluster: { map } }: Replicas): string[] {
-  return map.machines.flatMap((name, space) =>
-    name && !factoryOf(settings, map, space) ? name : [],
-  );
-}
-
 function isComplete(replicas: Replicas): boolean {
-  return absentMachines(replicas).length === lackedMachines(replicas).length;
+  return (
+    absentMachines(replicas).length ===
+    lackedMachines(replicas.settings, replicas.cluster.map).length
+  );
 }
 
 function remember({ images, settings }: Replicas, told: Told): void {

@@ -1,0 +1,62 @@
+// Keeps the ends of stopped partitions (`stopped-logs.ts`) on disk, and gives them to peers. An end
+// may follow from the log of a voter that is down or lost by the time that it is needed again.
+
+import { isDeepStrictEqual } from 'node:util';
+import { decode, encode, flag, list, nothing, record, text, whole } from '../../../base/codec.ts';
+import { memberCountMax } from '../../../base/node-limits.ts';
+import { partitionCountMax } from '../../../cluster/hash-ranges.ts';
+import type { LogPosition } from '../../../raft/log.ts';
+import type { Topic } from '../../peers/index.ts';
+import { scheduleTurn, storeMeta } from '../../replica/index.ts';
+import { metaKeys } from '../../shared/index.ts';
+import type { LogReport, StoppedEnd } from '../state/backup.ts';
+import type { Api } from '../state/context.ts';
+
+/** Far more terms than the uncommitted end of a log has. */
+const termsMax = 4_096;
+/** During a readmission, a node has two replicas. */
+const replicaIds = list(whole, 2 * memberCountMax);
+
+export const logReportCodec = record<LogReport>({
+  nodeId: text,
+  replicaId: whole,
+  isStopped: flag,
+  currentTerm: whole,
+  commitIndex: whole,
+  termEnds: list(record<LogPosition>({ index: whole, term: whole }), termsMax),
+  isChanging: flag,
+  voters: replicaIds,
+  votersOutgoing: replicaIds,
+});
+
+export const endsTopic: Topic<void, readonly StoppedEnd[], Api> = {
+  name: 'backup-stopped-ends',
+  callLimit: 'upkeep',
+  isReadOnly: true,
+  request: nothing,
+  response: list(
+    record<StoppedEnd>({
+      partitionId: whole,
+      index: whole,
+      term: whole,
+      reports: list(logReportCodec, memberCountMax),
+    }),
+    partitionCountMax,
+  ),
+  answer: ({ backups }) => [...backups.stoppedEnds.values()],
+};
+
+export function loadEnds({ backups }: Api, meta: ReadonlyMap<string, Uint8Array>): void {
+  const bytes = meta.get(metaKeys.stoppedEnds);
+  for (const end of bytes ? decode(endsTopic.response, bytes) : [])
+    backups.stoppedEnds.set(end.partitionId, end);
+}
+
+export function keepEnds({ backups, cluster, replicas }: Api, ends: readonly StoppedEnd[]): void {
+  const { stoppedEnds } = backups;
+  if (ends.every((end) => isDeepStrictEqual(end, stoppedEnds.get(end.partitionId)))) return;
+  for (const end of ends) stoppedEnds.set(end.partitionId, end);
+  for (const id of stoppedEnds.keys()) if (!cluster.map.entries.has(id)) stoppedEnds.delete(id);
+  storeMeta(replicas, metaKeys.stoppedEnds, encode(endsTopic.response, [...stoppedEnds.values()]));
+  scheduleTurn(replicas);
+}
