@@ -38,17 +38,8 @@ const sharingSlowFolders = [
   'test/simulation',
   'test/workflows',
 ];
-/** What makes a file of those folders run alone. */
-const reasonsToRunAlone = [
-  // A shared process may end its run while such a file still waits, and then lose its tests.
-  /^(?:await |const [^=\n]+= await )/m,
-  // What this hook opens would run beside the tests of all other files.
-  /^before\(/m,
-  // So would a cluster that only this hook closes.
-  /^after\(\(\) => cluster/m,
-  // Its servers are processes, and it takes long.
-  /\/node-process\.ts'/,
-];
+/** In the head comment of a file of those folders that needs a process of its own. */
+const aloneMark = /^\/\/ Alone: /m;
 /** More would leave a processor without work at the end of a run. */
 const filesPerProcess = 100;
 
@@ -151,7 +142,11 @@ function runsAlone(file) {
   const source = sourceOf(file);
   const mayShare = sharingSlowFolders.some((folder) => file.startsWith(`${folder}/`));
   if (slowFileMark.test(source) && !mayShare) return true;
-  return reasonsToRunAlone.some((reason) => reason.test(source));
+  if (aloneMark.test(source)) return true;
+  // A shared process may end while such a file still waits, and would lose its tests in silence.
+  if (/^(?:await |const [^=\n]+= await )/m.test(source))
+    throw new Error(`${file} awaits at the top level; add a line "// Alone: the reason."`);
+  return false;
 }
 
 /**

@@ -1,5 +1,6 @@
 // An installed `kommander` and a project that has a copy of its own: which of them runs a command,
 // and what holds if both have to.
+// Alone: its servers are processes, and it takes long.
 
 import assert from 'node:assert/strict';
 import { cpSync, mkdirSync, realpathSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';

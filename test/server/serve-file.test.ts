@@ -1,4 +1,5 @@
 // `kommander serve FILE`: which exports it runs, and what an edit does under `--watch`.
+// Alone: its servers are processes, and it takes long.
 
 import assert from 'node:assert/strict';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';

@@ -1,4 +1,5 @@
 // The calls that a worker makes to the service: what they cost, and what follows a refusal.
+// Alone: what its hook opens would run beside the tests of other files.
 
 import assert from 'node:assert/strict';
 import { after, afterEach, before, beforeEach, test } from 'node:test';

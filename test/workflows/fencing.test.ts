@@ -1,6 +1,7 @@
 // What comes too late misleads no run: the write of a worker that has lost its lease, the answer to
 // a wait of an earlier run with the same id, and an undo after a forced cancellation.
 // Slow: its cases share a cluster, which needs a process of its own.
+// Alone: what its hook opens would run beside the tests of other files.
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';

@@ -1,5 +1,6 @@
 // What runs do through messages: calls of services, child runs and limits of concurrency.
 // Slow: its cases share a cluster, which needs a process of its own.
+// Alone: what its hook opens would run beside the tests of other files.
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';

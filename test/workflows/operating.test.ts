@@ -1,5 +1,6 @@
 // What an operator and a limited token can do with messages and workflows through the port.
 // Slow: none of its cases is quick.
+// Alone: its cluster would run beside the tests of other files.
 
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';

@@ -1,4 +1,5 @@
 // What a workflow's function can do, and the mistakes that it can make, on one node.
+// Alone: what its hook opens would run beside the tests of other files.
 
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';

@@ -26,6 +26,8 @@ import { type PacedTime, pacedTime } from './paced-time.ts';
 
 /** An election begins after 100 to 200 ms without a leader. */
 const quickElections = { tickMs: 10, electionTicks: 10 } as const;
+/** Under this global, the project's own tests give every cluster the seed of their run. */
+const seedKey = Symbol.for('kommander.testClusterSeed');
 /** Milliseconds of the nodes' time after which a wait fails. */
 const waitMsMax = 60_000;
 
@@ -65,7 +67,7 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
   const cluster: Cluster = {
     time: pacedTime(),
     network: memoryNetwork(),
-    options: { ...quickElections, ...common },
+    options: { ...quickElections, seed: Reflect.get(globalThis, seedKey), ...common },
     members: {},
     slots: new Map(),
     closing: undefined,

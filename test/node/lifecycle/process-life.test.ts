@@ -1,5 +1,6 @@
 // Whether a process ends by itself, as a script sees it that awaits a node at its top level.
 // Slow: it waits for processes to end.
+// Alone: it awaits at the top level, so a shared process could end before its tests.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';

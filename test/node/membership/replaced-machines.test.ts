@@ -1,6 +1,7 @@
 // Five real processes in network namespaces replace all their machines twice, under load, while
 // links lose packets, work in one direction only, or flap, and the processes stall.
 // Slow: it takes about five minutes.
+// Alone: its servers are processes, and it takes long.
 
 import assert from 'node:assert/strict';
 import { join } from 'node:path';

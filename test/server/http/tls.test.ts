@@ -1,4 +1,5 @@
 // The HTTP API over TLS: whom clients believe, whom the server believes, and who is told what.
+// Alone: its servers are processes, and it takes long.
 
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';

@@ -1,5 +1,6 @@
 // Runs the transport contract against every transport of this package, with each kind of security.
 // The outboxes are small so that the rules about full ones are reached quickly.
+// Alone: it awaits at the top level, so a shared process could end before its tests.
 
 import { X509Certificate } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
