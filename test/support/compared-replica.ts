@@ -40,7 +40,7 @@ export interface ComparedReplica {
 export function comparedReplica(members = 'abc'): ComparedReplica {
   const replicaIds = new Map(Array.from(members).map((nodeId, at) => [nodeId, at + 1]));
   const progress = new Map([...replicaIds.values()].map((id) => [id, {}]));
-  const confState = { voters: [...progress.keys()] };
+  const confState = { voters: [...progress.keys()], votersOutgoing: [] };
   const hasher = { hashes: [] as number[] };
   const applyState = { lastApplied: 0 };
   const partition = {

@@ -1,8 +1,9 @@
-// Asks a peer for facts about itself. A missing answer is no error here, but a fact to report.
+// Calls for which a missing answer is no error. `orNoAnswer` has the rule: any typed error counts
+// as no answer, except the caller's own abort. Every other error is a bug, and is never hidden.
 
 import { isKommanderError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import { nowMs } from '../shared/index.ts';
+import { nowMs, type WaitLimits } from '../shared/index.ts';
 import { callPeer, type PeerCall, takesCalls } from './calls.ts';
 import type { Peers } from './context.ts';
 import { peerHas, peerLacks } from './features.ts';
@@ -43,13 +44,7 @@ export async function tryCallPeer<Request, Response>(
   peer: NodeId,
   call: PeerCall<Request, Response>,
 ): Promise<Response | undefined> {
-  try {
-    return await callPeer(peers, peer, call);
-  } catch (error) {
-    if (!isKommanderError(error)) throw error;
-    if (error.code === 'ABORTED' && call.limits.signal?.aborted) throw error;
-    return undefined;
-  }
+  return await orNoAnswer(callPeer(peers, peer, call), call.limits);
 }
 
 /** Calls the peers at once, as `tryCallPeer` does. Resolves with the answers, in that order. */
@@ -60,4 +55,27 @@ export async function askPeers<Request, Response>(
 ): Promise<Map<NodeId, Response>> {
   const answers = await Promise.all(ids.map((id) => tryCallPeer(peers, id, call)));
   return new Map(ids.flatMap((id, at) => (answers[at] === undefined ? [] : [[id, answers[at]]])));
+}
+
+/** For a call that nobody awaits, so a bug must not reject it. The bug is logged. */
+export function callInBackground<Request, Response>(
+  peers: Peers,
+  peer: NodeId,
+  call: PeerCall<Request, Response>,
+): Promise<Response | undefined> {
+  return tryCallPeer(peers, peer, call).catch((error: unknown) => {
+    peers.observe({ level: 'error', name: 'peer-call-failed', fields: { peer, error } });
+    return undefined;
+  });
+}
+
+/** Resolves with undefined if a peer has not answered one of the calls, or has refused it. */
+export function orNoAnswer<Response>(
+  calls: Promise<Response>,
+  { signal }: WaitLimits,
+): Promise<Response | undefined> {
+  return calls.catch((error: unknown) => {
+    if (!isKommanderError(error) || (error.code === 'ABORTED' && signal?.aborted)) throw error;
+    return undefined;
+  });
 }

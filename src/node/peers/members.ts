@@ -3,6 +3,7 @@
 import { must } from '../../base/assert.ts';
 import { isFormerReplicaIdOf, isJoining, isRemoved, memberNamed } from '../../cluster/roster.ts';
 import type { NodeId } from '../../ports/transport.ts';
+import { isQuorum, type VoterSets } from '../../raft/quorum.ts';
 import type { ReplicaId } from '../../raft/types.ts';
 import type { Peers } from './context.ts';
 
@@ -28,4 +29,16 @@ export function nodesOf(peers: Peers, replicas: readonly ReplicaId[]): NodeId[] 
 /** Whether this node has joined the cluster and does not have all its replicas yet. */
 export function isGettingReplicas({ settings, cluster: { roster } }: Peers): boolean {
   return isJoining(memberNamed(roster, settings.nodeId));
+}
+
+/**
+ * Whether the nodes that count are a majority of the voters; in a joint configuration, of both
+ * sets. False for a replica that does not know its voters yet.
+ */
+export function isQuorumOfNodes(
+  peers: Peers,
+  sets: VoterSets,
+  counts: (nodeId: NodeId) => boolean,
+): boolean {
+  return sets.voters.length > 0 && isQuorum(sets, (id) => nodesOf(peers, [id]).some(counts));
 }

@@ -2,7 +2,17 @@
 // may follow from the log of a voter that is down or lost by the time that it is needed again.
 
 import { isDeepStrictEqual } from 'node:util';
-import { decode, encode, flag, list, nothing, record, text, whole } from '../../../base/codec.ts';
+import {
+  type Codec,
+  decode,
+  encode,
+  flag,
+  list,
+  nothing,
+  record,
+  text,
+  whole,
+} from '../../../base/codec.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
 import { partitionCountMax } from '../../../cluster/hash-ranges.ts';
 import type { LogPosition } from '../../../raft/log.ts';
@@ -17,7 +27,7 @@ const termsMax = 4_096;
 /** During a readmission, a node has two replicas. */
 const replicaIds = list(whole, 2 * memberCountMax);
 
-export const logReportCodec = record<LogReport>({
+export const logReportCodec: Codec<LogReport> = record<LogReport>({
   nodeId: text,
   replicaId: whole,
   isStopped: flag,

@@ -7,7 +7,6 @@
 // read index (Raft dissertation, section 6.4).
 
 import { list, optional, record, whole } from '../../../base/codec.ts';
-import { isKommanderError } from '../../../base/errors.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
 import { partitionCountMax } from '../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -15,7 +14,7 @@ import { type VoterSets, voteResult } from '../../../raft/quorum.ts';
 import { hasCommittedInTerm } from '../../../raft/read-index.ts';
 import { type LogIndex, type ReplicaId, Role, type Term } from '../../../raft/types.ts';
 import { roundTripLimits } from '../../control/index.ts';
-import { callPeer, connectedIds, type Topic } from '../../peers/index.ts';
+import { connectedIds, type Topic, tryCallPeer } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
 import { isAtVersion, isFenced, pauseAppending, resumeAppending } from '../../replica/index.ts';
 import type { Api } from '../state/context.ts';
@@ -74,12 +73,8 @@ export function findLeads(
     if (leads.size === ids.length) resolve(leads);
   };
   const calls = [...connectedIds(peers), settings.nodeId].map((nodeId) =>
-    callPeer(peers, nodeId, { topic: positionsTopic, request: pauseMs, limits }).then(
-      addPositions,
-      (error: unknown) => {
-        // A node that does not answer confirms nothing.
-        if (!isKommanderError(error)) throw error;
-      },
+    tryCallPeer(peers, nodeId, { topic: positionsTopic, request: pauseMs, limits }).then(
+      (positions) => positions && addPositions(positions),
     ),
   );
   Promise.all(calls).then(() => resolve(leads), reject);

@@ -114,7 +114,8 @@ function keepRenewing(api: Api, peer: NodeId, request: HoldName): () => void {
   const notifyPeer = (topic: Topic<HoldName, void>): void => {
     const limits = limitsOf(api, {});
     callPeer(api.peers, peer, { topic, request, limits }).catch((error: unknown) => {
-      api.observe({ level: 'debug', name: 'backup-call-failed', fields: { peer, error } });
+      const level = isKommanderError(error) ? 'debug' : 'error';
+      api.observe({ level, name: 'backup-call-failed', fields: { peer, error } });
     });
   };
   const pauseMs = renewalElectionTimeouts * electionMs;

@@ -3,7 +3,7 @@
 // that until the switch is done, so it can go on at any node.
 
 import { encode } from '../../../base/codec.ts';
-import { invalidArgument, isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { invalidArgument, KommanderError } from '../../../base/errors.ts';
 import { few } from '../../../base/wording.ts';
 import { historyOf } from '../../../cluster/builds.ts';
 import { spaceOf } from '../../../cluster/partition-map.ts';
@@ -15,6 +15,7 @@ import {
   checkUpgraded,
   featureObstacles,
   isUnknownCall,
+  orNoAnswer,
   peerHas,
 } from '../../peers/index.ts';
 import {
@@ -114,14 +115,10 @@ async function tell(
 ): Promise<string | undefined> {
   const limits = limitsIn(replicas, settings.electionMs);
   const ask = (nodeId: NodeId) =>
-    callPeer(peers, nodeId, { topic: requestTopic, request, limits })
-      .catch((error: unknown) => {
-        if (!isUnknownCall(error)) throw error;
-        return callPeer(peers, nodeId, { topic: firstRequestTopic, request, limits });
-      })
-      .catch((error: unknown) => {
-        if (!isKommanderError(error)) throw error;
-        return undefined;
-      });
-  return (await Promise.all(nodeIds.map(ask))).find((refusal) => refusal !== undefined);
+    callPeer(peers, nodeId, { topic: requestTopic, request, limits }).catch((error: unknown) => {
+      if (!isUnknownCall(error)) throw error;
+      return callPeer(peers, nodeId, { topic: firstRequestTopic, request, limits });
+    });
+  const refusals = await Promise.all(nodeIds.map((id) => orNoAnswer(ask(id), limits)));
+  return refusals.find((refusal) => refusal !== undefined);
 }

@@ -12,13 +12,12 @@
 // whether a replica has applied a step, or has stored its result.
 
 import { encode, nothing, optional, record, text, whole } from '../../../base/codec.ts';
-import { isKommanderError } from '../../../base/errors.ts';
 import { partitionBusy, partitionRefused } from '../../../cluster/map-commands.ts';
 import { type RangeStep, rangeStepCodec } from '../../../cluster/map-format.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
-import { callPeer, poll } from '../../peers/index.ts';
+import { askPeers, poll, tryCallPeer } from '../../peers/index.ts';
 import {
   awaitsSource,
   callLeader,
@@ -96,6 +95,7 @@ interface ReplicaFacts {
 export const replicaTopic: Topic<PartitionId, ReplicaFacts | undefined, Control> = {
   name: 'replica',
   callLimit: 'upkeep',
+  isReadOnly: true,
   request: whole,
   response: optional(record<ReplicaFacts>({ storedVersion: whole, missingMethods: text })),
   answer(control, partitionId) {
@@ -137,12 +137,8 @@ export async function checkSplittable(
 ): Promise<void> {
   // Only services have obstacles. A member of an earlier release knows of none.
   if (!peers.releases.hasServices) return;
-  const ask = (nodeId: NodeId): Promise<string | undefined> =>
-    callPeer(peers, nodeId, { ...call, topic: splitObstacleTopic }).catch((error: unknown) => {
-      if (isKommanderError(error)) return undefined;
-      throw error;
-    });
-  const obstacle = (await Promise.all(nodeIds.map(ask))).find((each) => each !== undefined);
+  const obstacles = await askPeers(peers, nodeIds, { ...call, topic: splitObstacleTopic });
+  const [obstacle] = obstacles.values();
   if (obstacle !== undefined) throw partitionRefused(call.request, obstacle);
 }
 
@@ -152,10 +148,5 @@ export async function askReplica(
   nodeId: NodeId,
   call: { readonly request: PartitionId; readonly limits: WaitLimits },
 ): Promise<ReplicaFacts | undefined> {
-  try {
-    return await callPeer(control.peers, nodeId, { ...call, topic: replicaTopic });
-  } catch (error) {
-    if (isKommanderError(error)) return undefined;
-    throw error;
-  }
+  return await tryCallPeer(control.peers, nodeId, { ...call, topic: replicaTopic });
 }

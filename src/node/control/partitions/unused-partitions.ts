@@ -3,9 +3,9 @@
 // them, but only once all members have agreed (`named-partitions.ts`). A change of the members must
 // not wait for them, or a member that is lost before that could never be removed.
 
-import { isKommanderError } from '../../../base/errors.ts';
 import { hasUnnamedKeys, partitionsOfSpace } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
+import { orNoAnswer } from '../../peers/index.ts';
 import { findMembers } from '../members/member-lookup.ts';
 import { type Operation, systemPartition } from '../operation.ts';
 import { askMachines, type GivenMachines, localMachineOptions } from './machine-calls.ts';
@@ -22,10 +22,7 @@ export async function unusedPartitionIds(operation: Operation): Promise<Set<Part
   if (!hasUnnamedKeys(map) || servesThem(localMachineOptions(control))) return new Set();
   const answers = await Promise.all(
     roster.members.map(({ nodeId }) =>
-      askMachines(operation, nodeId).catch((error: unknown) => {
-        if (!isKommanderError(error) || error.code === 'ABORTED') throw error;
-        return undefined;
-      }),
+      orNoAnswer(askMachines(operation, nodeId), operation.limits),
     ),
   );
   if (answers.some((options) => options !== undefined && servesThem(options))) return new Set();
@@ -33,6 +30,7 @@ export async function unusedPartitionIds(operation: Operation): Promise<Set<Part
   const answered = roster.members.filter(
     ({ nodeId }, at) => answers[at] && voters.includes(nodeId),
   );
+  // In a joint configuration these are the new voters, a majority of which has every commit.
   return new Set(2 * answered.length > voters.length ? partitionsOfSpace(map, 0) : []);
 }
 

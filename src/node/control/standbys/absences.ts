@@ -7,7 +7,7 @@ import { memberCountMax } from '../../../base/node-limits.ts';
 import { replacedElections } from '../../../cluster/standbys.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { ReplicaId } from '../../../raft/types.ts';
-import { type Topic, takesCalls, tryCallPeer } from '../../peers/index.ts';
+import { callInBackground, type Topic, takesCalls } from '../../peers/index.ts';
 import { limitsIn } from '../../shared/index.ts';
 import type { Reports } from '../balance/reports.ts';
 import type { Control } from '../state/context.ts';
@@ -47,7 +47,7 @@ export function learnAbsences(control: Control): void {
     if (standbys.askedIds.has(peer) || !takesCalls(peers, peer)) continue;
     standbys.askedIds.add(peer);
     const call = { topic: absencesTopic, request: undefined, limits: limitsIn(control) };
-    void tryCallPeer(peers, peer, call).then((absences) => {
+    void callInBackground(peers, peer, call).then((absences) => {
       for (const { replicaId, absentMs } of absences ?? []) {
         const sinceTick = node.tickCount - Math.floor(absentMs / settings.tickMs);
         const knownTick = standbys.absentSinceTicks.get(replicaId) ?? sinceTick;

@@ -1,12 +1,11 @@
 // What a member tells the node that keeps the voters: its options, and whether it can use a vote.
 
 import { flag, list, nothing, optional, record, whole } from '../../../base/codec.ts';
-import { isKommanderError } from '../../../base/errors.ts';
 import { partitionCountMax } from '../../../cluster/hash-ranges.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
-import { callPeer, isUnknownCall, peerHas } from '../../peers/index.ts';
+import { callPeer, isUnknownCall, orNoAnswer, peerHas } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
 import { cannotStore, hasReplica, isLagging, isOfAbsentMachine } from '../../replica/index.ts';
 import { nowMs } from '../../shared/index.ts';
@@ -65,14 +64,10 @@ export async function tryAskMember(
     if (!isUnknownCall(error)) throw error;
     return callPeer(peers, nodeId, { ...call, topic: standbyTopic });
   };
-  try {
-    const asked = callPeer(peers, nodeId, { ...call, topic: standbyHealthTopic });
-    standbys.reports.set(nodeId, await asked.catch(askEarlierRelease));
-    return true;
-  } catch (error) {
-    if (!isKommanderError(error) || error.code === 'ABORTED') throw error;
-    return false;
-  }
+  const asked = callPeer(peers, nodeId, { ...call, topic: standbyHealthTopic });
+  const report = await orNoAnswer(asked.catch(askEarlierRelease), limits);
+  if (report !== undefined) standbys.reports.set(nodeId, report);
+  return report !== undefined;
 }
 
 /** The partitions that have no leader, and that some member reports as failing. */

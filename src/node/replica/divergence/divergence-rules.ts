@@ -102,6 +102,7 @@ function groupsOf({ groups, outcomes }: SuspectedDivergence): Groups {
   return groups ?? [...byOutcome.values()];
 }
 
+/** Only the new voters of a joint configuration count, because theirs is the state that remains. */
 function majorityOf(
   doubt: SuspectedDivergence,
   { voters }: ReplicaGroup,

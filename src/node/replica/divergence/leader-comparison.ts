@@ -15,7 +15,14 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { narrowDifference, rootFocus } from '../../../services/state/outline.ts';
 import type { Topic } from '../../peers/index.ts';
-import { backOff, callPeer, hasContact, isUnknownCall, takesCalls } from '../../peers/index.ts';
+import {
+  backOff,
+  callPeer,
+  hasContact,
+  isUnknownCall,
+  takesCalls,
+  tryCallPeer,
+} from '../../peers/index.ts';
 import type { Comparison, ComparisonOutcome, Verdict } from '../../shared/index.ts';
 import { nowMs, takeRequestId } from '../../shared/index.ts';
 import { ledPartition } from '../leadership/leader-calls.ts';
@@ -213,12 +220,8 @@ function callDeadlineMs(replicas: Replicas): number {
 
 async function sendVerdict(replicas: Replicas, nodeId: NodeId, request: Verdict): Promise<void> {
   const limits = { deadlineMs: callDeadlineMs(replicas), signal: undefined };
-  try {
-    await callPeer(replicas.peers, nodeId, { topic: verdictTopic, request, limits });
-  } catch (error) {
-    // A replica that has heard no verdict asks for another comparison.
-    if (!isKommanderError(error)) throw error;
-  }
+  // A replica that has heard no verdict asks for another comparison.
+  await tryCallPeer(replicas.peers, nodeId, { topic: verdictTopic, request, limits });
 }
 
 function reasonOf(sample: Exclude<Sample, { readonly kind: 'taken' }>): string {

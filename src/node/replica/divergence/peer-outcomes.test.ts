@@ -218,3 +218,20 @@ test('the first outcome of each peer for the doubted command is kept', () => {
     d: '1 0',
   });
 });
+
+test('in a joint configuration, dissenters are a majority only if they are one of both sets', () => {
+  const contradictedAfter = (dissenters: string): string => {
+    const replica = comparedReplica('abcde');
+    Object.assign(replica.partition.raft.confState, {
+      voters: [1, 2, 3],
+      votersOutgoing: [1, 4, 5],
+    });
+    replica.apply([3, success]);
+    tell(replica, [], {
+      doubt: { ...lacking, dissenters: Array.from(dissenters) },
+      isChecked: true,
+    });
+    return contradictedBy(replica);
+  };
+  assert.deepEqual(['ac', 'ad', 'acd'].map(contradictedAfter), ['b', 'b', '']);
+});

@@ -16,6 +16,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { markBits, statuses } from '../../../services/service/outcome-hashes.ts';
+import { isQuorumOfNodes } from '../../peers/index.ts';
 import type { Replicas } from '../state/context.ts';
 import { comparisonsOf } from '../state/divergence.ts';
 import type { Outcomes } from '../state/outcomes.ts';
@@ -129,13 +130,14 @@ function hasBecomeEqual(replicas: Replicas, partition: Partition, peer: NodeId):
  * replica must record the contradiction itself.
  */
 function majorityLacksForgottenOutcome(
-  { settings }: Replicas,
+  { settings, peers }: Replicas,
   partition: Partition,
   answer: OutcomesResponse,
 ): boolean {
   const { doubt, isChecked } = answer;
   if (!isChecked || !doubt?.isTold || !doubt.dissenters.includes(settings.nodeId)) return false;
-  if (2 * doubt.dissenters.length > partition.raft.confState.voters.length) return false;
+  if (isQuorumOfNodes(peers, partition.raft.confState, (id) => doubt.dissenters.includes(id)))
+    return false;
   return outcomeAt(outcomesOf(partition).history, doubt.index) === undefined;
 }
 

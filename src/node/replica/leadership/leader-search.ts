@@ -4,12 +4,11 @@
 // are elected. The answers are only hints: a node that does not lead refuses the call that follows.
 
 import { list, nothing, record, text, whole } from '../../../base/codec.ts';
-import { isKommanderError } from '../../../base/errors.ts';
 import { partitionCountMax } from '../../../cluster/hash-ranges.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { PeerCall, Topic } from '../../peers/index.ts';
-import { callPeer, connectedIds, expireCalls, hasContact, pauseFor } from '../../peers/index.ts';
+import { connectedIds, expireCalls, hasContact, pauseFor, tryCallPeer } from '../../peers/index.ts';
 import type { WaitLimits } from '../../shared/index.ts';
 import { limitsOf, nowMs, waited } from '../../shared/index.ts';
 import { isLeading, partitionOf } from '../replicas.ts';
@@ -137,14 +136,13 @@ async function tryAsk<Request, Response>(
   const deadlineMs = nowMs(replicas) + answerElections * settings.electionMs;
   const limits = { deadlineMs, signal: undefined };
   try {
-    return await callPeer(peers, peer, {
+    return await tryCallPeer(peers, peer, {
       ...call,
       limits,
       isInVain: () => !hasContact(peers, peer),
     });
   } catch (error) {
-    if (!isKommanderError(error))
-      replicas.observe({ level: 'error', name: 'leader-search-failed', fields: { peer, error } });
+    replicas.observe({ level: 'error', name: 'leader-search-failed', fields: { peer, error } });
     return undefined;
   }
 }

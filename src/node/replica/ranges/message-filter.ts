@@ -10,6 +10,7 @@
 //   A replica must not accept that entry, because it could not apply it.
 
 import { nothing, whole } from '../../../base/codec.ts';
+import { isKommanderError } from '../../../base/errors.ts';
 import { changeOf } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -149,7 +150,8 @@ function askForSnapshot(replicas: Replicas, { id, keyRange }: Partition, leader:
     limits: limitsOf(replicas, {}),
   }).catch((error: unknown) => {
     const fields = { partitionId: id, error };
-    replicas.observe({ level: 'debug', name: 'snapshot-not-requested', fields });
+    const level = isKommanderError(error) ? 'debug' : 'error';
+    replicas.observe({ level, name: 'snapshot-not-requested', fields });
   });
 }
 

@@ -9,7 +9,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { timestampsPerMs } from '../../../time/timestamp.ts';
-import { nodesOf, type Topic, tryCallPeer } from '../../peers/index.ts';
+import { callInBackground, nodesOf, type Topic } from '../../peers/index.ts';
 import { decodeMetadata, limitsIn, metaKeys, nowMs } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -78,7 +78,7 @@ export function askForAges(replicas: Replicas, partitions: readonly Partition[])
   idsByPeer.delete(settings.nodeId);
   for (const [peer, request] of idsByPeer) {
     const call = { topic: agesTopic, request, limits: limitsIn(replicas) };
-    void tryCallPeer(peers, peer, call).then((answer) => {
+    void callInBackground(peers, peer, call).then((answer) => {
       for (const ages of answer ?? []) addAges(replicas, ages);
     });
   }

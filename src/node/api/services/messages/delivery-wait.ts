@@ -7,9 +7,9 @@
 import { nothing, record, text, whole } from '../../../../base/codec.ts';
 import { isKommanderError, UntypedKommanderError } from '../../../../base/errors.ts';
 import { hashEnd, hashOfKey, partitionOfHash } from '../../../../cluster/hash-ranges.ts';
+import type { Timestamp } from '../../../../ports/clock.ts';
 import type { PartitionId } from '../../../../ports/wal.ts';
 import { EntryKind, type LogIndex } from '../../../../raft/types.ts';
-import type { Timestamp } from '../../../../time/timestamp.ts';
 import { retry, type Topic } from '../../../peers/index.ts';
 import {
   type Addressed,

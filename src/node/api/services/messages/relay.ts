@@ -317,11 +317,11 @@ function settleWaits({ waits, readIndex, position, unsettledByKey, unaddressed }
   waits.settle((wanted: WantedMessages) => {
     if (readIndex < wanted.index) return undefined;
     wanted.position ??= position;
-    const counts = (each: Relayed): boolean =>
-      each.timestamp >= wanted.sentAt || !unaddressed.has(each);
-    const first = unsettledByKey.get(wanted.key)?.values().find(counts);
     // True ends the wait, and undefined lets it continue.
-    return first === undefined || first.position > wanted.position || undefined;
+    for (const message of unsettledByKey.get(wanted.key) ?? [])
+      if (message.timestamp >= wanted.sentAt || !unaddressed.has(message))
+        return message.position > wanted.position || undefined;
+    return true;
   });
 }
 

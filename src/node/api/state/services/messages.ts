@@ -8,10 +8,10 @@
 
 import type { SpanRange } from '../../../../base/hash-spans.ts';
 import type { PartitionMap } from '../../../../cluster/partition-map.ts';
+import type { Timestamp } from '../../../../ports/clock.ts';
 import type { PartitionId } from '../../../../ports/wal.ts';
 import type { LogIndex, Term } from '../../../../raft/types.ts';
 import type { Delivered, Relayed } from '../../../../services/service/message-formats.ts';
-import type { Timestamp } from '../../../../time/timestamp.ts';
 import type { Partition } from '../../../replica/index.ts';
 import type { Waits } from '../../../shared/index.ts';
 

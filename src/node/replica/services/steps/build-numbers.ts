@@ -14,7 +14,7 @@ import { partitionBusy } from '../../../../cluster/map-commands.ts';
 import type { BuildProposal } from '../../../../ports/builds.ts';
 import type { NodeId } from '../../../../ports/transport.ts';
 import {
-  callPeer,
+  callInBackground,
   connectedIds,
   isFeatureAvailable,
   poll,
@@ -78,7 +78,7 @@ function askForNumbers(replicas: Replicas, nodeId: NodeId): Promise<void> | unde
   const request = cluster.map.builds?.numberedCount ?? 0;
   const call = { topic: numbersTopic, request, limits: limitsIn(replicas, settings.electionMs) };
   const ask = async (): Promise<void> => {
-    const count = await callPeer(peers, nodeId, call).catch(() => undefined);
+    const count = await callInBackground(peers, nodeId, call);
     if (count !== undefined) serviceSteps.storedNumbers.set(nodeId, { replicaId, count });
     serviceSteps.askingNumbers.delete(nodeId);
   };

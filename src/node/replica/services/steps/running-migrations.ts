@@ -9,16 +9,15 @@
 // step.
 
 import { choice, list, optional, record, text, whole } from '../../../../base/codec.ts';
-import { isKommanderError } from '../../../../base/errors.ts';
 import { durationText } from '../../../../base/wording.ts';
 import type { NodeId } from '../../../../ports/transport.ts';
 import type { Topic } from '../../../peers/index.ts';
 import {
-  callPeer,
   hasContact,
   peerHas,
   refusesConnections,
   takesCalls,
+  tryCallPeer,
 } from '../../../peers/index.ts';
 import type { RunningMigration } from '../../../shared/index.ts';
 import { limitsIn, nowMs } from '../../../shared/index.ts';
@@ -113,14 +112,12 @@ export async function reportMigrationsToPeers(
   const tell = async (peer: NodeId): Promise<void> => {
     if (request.migrations.length > 0) serviceSteps.informedPeers.add(peer);
     const call = { topic: migrationsTopic, request, limits: limitsIn(replicas, timeoutMs) };
-    try {
-      noteReport(replicas, peer, await callPeer(peers, peer, call));
-      if (request.migrations.length + serviceSteps.migrations.size === 0)
-        serviceSteps.informedPeers.delete(peer);
-    } catch (error) {
-      // A peer that still considers this node busy is told again.
-      if (!isKommanderError(error)) throw error;
-    }
+    const report = await tryCallPeer(peers, peer, call);
+    // A peer that still considers this node busy is told again.
+    if (report === undefined) return;
+    noteReport(replicas, peer, report);
+    if (request.migrations.length + serviceSteps.migrations.size === 0)
+      serviceSteps.informedPeers.delete(peer);
   };
   const isAble = (peer: NodeId): boolean =>
     peerHas(peers, peer, 'trials') && takesCalls(peers, peer) && hasContact(peers, peer);
