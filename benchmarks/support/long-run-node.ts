@@ -11,7 +11,8 @@ import {
 } from 'node:perf_hooks';
 import process from 'node:process';
 import { setTimeout as pause } from 'node:timers/promises';
-import { getHeapSpaceStatistics } from 'node:v8';
+import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
+import { runInNewContext } from 'node:vm';
 import { command, defineMachine, isKommanderError, openNode, query } from 'kommander';
 import { createClient } from 'kommander/client';
 import { redisDiscovery } from 'kommander/discovery/redis';
@@ -99,6 +100,9 @@ const failures: Record<string, number> = {};
 let callCount = 0;
 let heapUsedBytes = 0;
 
+setFlagsFromString('--expose-gc');
+const collectGarbage = runInNewContext('gc') as () => void;
+
 new PerformanceObserver((list) => {
   const isFull = (entry: PerformanceEntry & { detail?: NodeGCPerformanceDetail }): boolean =>
     entry.detail?.kind === constants.NODE_PERFORMANCE_GC_MAJOR;
@@ -164,7 +168,7 @@ answerParent<LongRunRequests>({
     const { heapTotal } = process.memoryUsage();
     const young = getHeapSpaceStatistics().find(({ space_name }) => space_name === 'new_space');
     if (collects) {
-      globalThis.gc?.();
+      collectGarbage();
       heapUsedBytes = process.memoryUsage().heapUsed;
     }
     const { external, arrayBuffers } = process.memoryUsage();
