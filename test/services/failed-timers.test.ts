@@ -179,7 +179,7 @@ function logOf(machine: StateMachine) {
   };
 }
 
-const ofKey = { key: (_: string) => 'k' };
+const ofKey = { key: (_name: string) => 'k' };
 const ringer = defineMachine({
   initial: () => ({}),
   commands: { set, ring, setOfKey: command(ofKey, set) },

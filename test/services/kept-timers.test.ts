@@ -100,7 +100,7 @@ async function runHistory(t: TestContext, seed: number): Promise<void> {
     const what = `seed ${seed}: ${history.join(' ')}`;
     assert.deepEqual(new Map(listed.map((it) => [it.key + it.timer, it.input])), failed, what);
     const found = await drive(Promise.all(keys.map((key) => node.service(service).rung(key))));
-    assert.deepEqual(found.flat().sort(), rung.toSorted(), what);
+    assert.deepEqual(found.flat().map(String).sort(), rung.map(String).sort(), what);
     for (const { id } of listed) seenIds.add(id);
 
     const step = oneOf(random, [

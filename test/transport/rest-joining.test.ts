@@ -76,7 +76,7 @@ async function longLink(t: TestContext, takesBatches: boolean, options?: Network
   const bench = transportBench({
     make: () => restTransport({ seed: 1, keepAliveMs: 60_000, ...options }),
     listen: '127.0.0.1:0',
-    clock: { ...time, defer: systemClock.defer },
+    clock: { ...time, defer: (work) => systemClock.defer(work) },
     outboxBytesMax: 0,
   });
   t.after(() => bench.close().then(() => server.close()));

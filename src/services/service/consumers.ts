@@ -91,7 +91,10 @@ export function applyConsumerStep(context: EntryContext, step: unknown): Failure
   const { store, version } = context;
   if (needsUpgradedJournal(store, step) || !isStep(step))
     return invalid('the step of a consumer is not valid');
-  if (step.kind === 'settleTimer') return void settleTimer(store, step);
+  if (step.kind === 'settleTimer') {
+    settleTimer(store, step);
+    return undefined;
+  }
   const { marks } = store.header;
   const consumer = consumerIn(marks, step.name);
   // A failed record can be retried only for a consumer that is no hold, or if it is a failed

@@ -64,10 +64,11 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
   const { nodes, ...common } = options;
   const table = { nodes: { min: 1, max: 26, byDefault: 3 } };
   const { nodes: count } = settingsOf<{ nodes: number }>(table, { nodes });
+  const seed = Reflect.get(globalThis, seedKey) as number | undefined;
   const cluster: Cluster = {
     time: pacedTime(),
     network: memoryNetwork(),
-    options: { ...quickElections, seed: Reflect.get(globalThis, seedKey), ...common },
+    options: { ...quickElections, seed, ...common },
     members: {},
     slots: new Map(),
     closing: undefined,

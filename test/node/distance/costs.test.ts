@@ -125,7 +125,9 @@ test('a write whose entry was only replaced on its node may still succeed (Figur
   const lastIndex = () => a.status().partitions[1]?.lastIndex ?? 0;
   const firstIndex = lastIndex() + 1;
   cluster.isolate(['a', 'b']);
-  const writes = Promise.all([1, 2, 3].map(() => a.replicate(1, 'put', data, { timeoutMs: 30_000 })));
+  const writes = Promise.all(
+    [1, 2, 3].map(() => a.replicate(1, 'put', data, { timeoutMs: 30_000 })),
+  );
   network.dropWhen(({ from, to, lane }) => from === 'e' && to !== 'a' && lane === Lane.bulk);
   await cluster.until(() => cluster.node('e').isLeader(1), 'e leads');
   network.heal();

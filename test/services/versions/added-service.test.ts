@@ -217,13 +217,13 @@ test('a release may add a service while another is declared as unused', async (t
 });
 
 test('messages to an absent service hold only the call that has sent them', async (t) => {
-  const fines = defineMachine({ name: 'fines', initial: () => ({}), commands: { add() {} } });
+  const fines = defineMachine({ name: 'fines', initial: () => ({}), commands: { add: () => {} } });
   const loans = defineMachine({
     name: 'loans',
     initial: () => ({}),
     commands: {
       lend() {},
-      fine: (_, __: undefined, context) => void context.send(fines.commands.add, undefined),
+      fine: (_, __: undefined, context) => context.send(fines.commands.add, undefined),
     },
   });
   const { cluster, deploy } = await withAdded(t);

@@ -22,7 +22,7 @@ test('a leader whose disk fails asks a voter that is a node, not the former numb
       [3, voter(8)],
     ]),
   };
-  const partition = { id: 1, raft, stopError: undefined } as unknown as Partition;
+  const partition = { id: 1, raft, quiescence: {}, stopError: undefined } as unknown as Partition;
   const { host, sent } = await layersOf();
   host.replicas.partitions.clear();
   host.replicas.partitions.set(1, partition);

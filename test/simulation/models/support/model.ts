@@ -117,7 +117,7 @@ export interface ModelRun<Counter extends string = string> {
   readonly timeCorrectionCount: number;
   /** Changes when the node's disk is emptied. */
   diskOf(nodeId: NodeId): object | undefined;
-  /** Empties the disk of some node, unless a quorum needs it. The administrator readmits the node. */
+  /** Empties the disk of some node, unless a quorum needs it. The node is readmitted later. */
   replaceDisk(): void;
   /** Whether the node is down permanently, for example because its disk is damaged. */
   isLost(nodeId: NodeId): boolean;
