@@ -25,6 +25,7 @@ import {
   type TLSSocket,
   type Server as TlsServer,
 } from 'node:tls';
+import { authority, install, pemOf, signed } from '../../../test/support/authorities.ts';
 import { writeSelfSigned } from '../../../test/support/certificates.ts';
 import { lacks } from '../../../test/support/needs.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
@@ -308,6 +309,25 @@ test('new connections use changed files, on both sides, and old ones stay open',
   assert.deepEqual(namesOf(b.events), ['certificate-read', 'certificate-read']);
   const endsOn = new Date(b.clock.wallMs() + 365 * dayMs).toISOString().slice(0, 10);
   assert.deepEqual(b.events.at(-1)?.fields, { file: path.join(directory, 'b.pem'), endsOn });
+});
+
+test('a renewal waits until it is valid, unless the present certificate is not', async (t) => {
+  const files = filesOf(temporaryDirectory(t), 'a');
+  const by = await authority('ca');
+  writeFileSync(files.caFile, pemOf(by));
+  const next = await signed('a', { by, fromDays: 1 });
+  const wallMs = next.certificate.validFromDate.getTime() - 45_000;
+  for (const dates of [{ days: 2 }, { days: 1 - 30_000 / dayMs }, { fromDays: 1 }]) {
+    const present = await signed('a', { by, ...dates });
+    install(files, present);
+    const { material, clock, lookTwice } = await open(t, files, { wallMs });
+    install(files, next);
+    for (const expected of [dates.days === 2 ? present : next, next]) {
+      clock.stall(40_000);
+      await lookTwice();
+      assert.equal(material.serverOptions().cert, pemOf(expected));
+    }
+  }
 });
 
 test('a list of CAs is not used before it is completely written', async (t) => {

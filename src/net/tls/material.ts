@@ -20,6 +20,7 @@ import {
 } from './certificate-owner.ts';
 import { CertificateChecks, type ChecksContext, dayOf } from './checks.ts';
 import {
+  clockSlackMs,
   loadTlsContents,
   stampOf,
   type TlsContents,
@@ -265,13 +266,23 @@ export class TlsMaterial {
     const files = this.#files;
     try {
       const inspection = await this.#load(files);
-      if (!this.#isClosed && files === this.#files) this.#use(inspection);
+      if (this.#shouldWaitFor(inspection.contents)) this.#isRead = false;
+      else if (!this.#isClosed && files === this.#files) this.#use(inspection);
     } catch (error) {
       if (!isKommanderError(error, 'INVALID_OPTION')) throw error;
       if (this.#isClosed || files !== this.#files) return;
       this.checks.noteUnread(error.message);
       this.#review();
     }
+  }
+
+  /** Loading accepts a certificate that is about to become valid, but a handshake does not. */
+  #shouldWaitFor(next: TlsContents): boolean {
+    const nowMs = this.#context.clock.wallMs();
+    const present = this.#contents.certificate;
+    const waitMs = next.certificate.validFromDate.getTime() - nowMs;
+    const isValid = present.validFromDate.getTime() <= nowMs && nowMs < endMsOf(present);
+    return isValid && waitMs > 0 && waitMs <= clockSlackMs;
   }
 
   /** @throws INVALID_OPTION */
