@@ -26,6 +26,9 @@ function inputsOf(count: number, item: () => object): [name: string, input: unkn
   const pairs = many(count / 4, (at) => [at, item()] as const);
   return [
     ...ofLists.map((name): [string, unknown] => [name, many(count, item)]),
+    ['zodFiltered', many(count, item)],
+    ['zodPiped', many(count, item)],
+    ['zodCloned', { list: many(count / 4, item) }],
     ['nested', many(side, () => many(side, () => many(side, () => many(side, item))))],
     ['record', Object.fromEntries(pairs)],
     ['set', new Set(many(count / 4, item))],
@@ -101,7 +104,7 @@ test('a server with a heap of 128 MiB', async (t) => {
         stopsEarly.includes(name) ? /^400 .*Invalid/ : /^400 .*too much of the node's heap/,
         name,
       );
-    for (const name of ['dates', 'zod', 'zod3'])
+    for (const name of ['dates', 'zod', 'zodPiped', 'zod3'])
       assert.match(await send(`/v1/services/shop/${name}`, listOf('0', 1e6)), /^400/, name);
     const ofOperator = { service: 'shop', name: 'valibot', input: listOf('{}', 1e6) };
     assert.match(await send('/v1/call', JSON.stringify(ofOperator)), /^400/);

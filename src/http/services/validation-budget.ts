@@ -73,7 +73,7 @@ function parsedWatched(operation: Operation, input: unknown): Parsed | Promise<P
   let hasEnded = false;
   function check(): void {
     if (hasEnded || refusal !== undefined || !isSpent()) return;
-    const problem = `its validation takes too much of the node's heap, as a long list of wrong items does; try a few items to see what is wrong`;
+    const problem = `its validation takes too much of the node's heap; send fewer items, which also shows whether they are valid, or give the node a larger heap`;
     refusal = refusedArgument('input', new RangeError(problem));
     // A library may catch the error and begin again. A second error might reject a promise that the
     // first has made it drop, so it finds nothing more to check instead.
@@ -85,6 +85,7 @@ function parsedWatched(operation: Operation, input: unknown): Parsed | Promise<P
     if (refusal !== undefined) throw refusal;
     for (const restore of watch.restorers) restore();
   };
+  const unwatchZod4 = orInvalidInput(watchZod4, operation.options?.input, check);
   countValues(input, watch);
   let parsing: Parsed | Promise<Parsed> | undefined;
   try {
@@ -92,6 +93,7 @@ function parsedWatched(operation: Operation, input: unknown): Parsed | Promise<P
     parsing = tryParseValibot(operation.options?.input, input) ?? parsedInput(operation, input);
     return isThenable(parsing) ? parsing.finally(end) : parsing;
   } finally {
+    unwatchZod4();
     if (!isThenable(parsing)) end();
   }
 }
@@ -121,6 +123,37 @@ function rehearseZod3(schema: Schema | undefined, input: unknown, check: () => v
   } catch {
     // The run that follows has the verdict.
   }
+}
+
+interface ZodPart {
+  readonly def?: Record<string, object | undefined>;
+  readonly innerType?: object;
+  readonly run: (...given: unknown[]) => unknown;
+}
+const zodLinks = 'in out element innerType valueType left right options items rest catchall';
+/** A lazy schema may make new parts without end. */
+const zodPartsMax = 1_024;
+
+/** A pipe checks a copy, which has no getters, so the schema's parts look at the heap as well. */
+function watchZod4(schema: Schema | undefined, check: () => void): () => void {
+  const runs = new Map<ZodPart, ZodPart['run']>();
+  const found: unknown[] = [schema];
+  for (const each of found) {
+    const part = (each as { _zod?: ZodPart } | undefined)?._zod;
+    if (part?.def === undefined || runs.has(part) || runs.size >= zodPartsMax) continue;
+    runs.set(part, part.run);
+    const linked = zodLinks.split(' ').flatMap((link) => part.def?.[link]);
+    found.push(part.innerType, ...linked, ...Object.values<unknown>({ ...part.def.shape }));
+  }
+  let runCount = 0;
+  for (const [part, run] of runs)
+    Reflect.set(part, 'run', (...given: unknown[]) => {
+      if (++runCount % valuesPerCheck === 0) check();
+      return run.apply(part, given);
+    });
+  return () => {
+    for (const [part, run] of runs) Reflect.set(part, 'run', run);
+  };
 }
 
 interface Watch {
