@@ -210,7 +210,7 @@ test('a node without the routes of requests is told from a server that is not a 
     const earlier = await standIn(t, () => post({ ':path': '/v1/raft/unknown' }));
     await assert.rejects(a.ask(earlier, sent), {
       code: 'PROTOCOL_VERSION',
-      message: /runs an earlier version/,
+      message: /runs an earlier version.* proxy .*proto h2/,
     });
     for (const server of [
       createHttpServer(),

@@ -110,8 +110,9 @@ export function transportClosedError(endpoint: Endpoint): KommanderError {
 }
 
 /** The error for a node whose release is too old to support direct requests. */
-export function earlierVersionError(who: string): KommanderError {
-  return new KommanderError(`${who} runs an earlier version, which no node can join: upgrade it`, {
+export function earlierVersionError(who: string, otherCause = ''): KommanderError {
+  const message = `${who} runs an earlier version, which no node can join: upgrade it${otherCause}`;
+  return new KommanderError(message, {
     code: 'PROTOCOL_VERSION',
     details: { protocolVersionMin, protocolVersionMax },
   });

@@ -157,7 +157,10 @@ async function introduce(
   const who = `the node at ${endpoint}`;
   if (reply.headers[nodeIdHeader] === undefined)
     throw isOfEarlierVersion(reply)
-      ? earlierVersionError(who)
+      ? earlierVersionError(
+          who,
+          '. Or a proxy reaches it with HTTP/1.1: let the proxy pass TCP or HTTP/2 (HAProxy: `proto h2`)',
+        )
       : malformed(`a server that is not a node answered with status ${reply.status}`);
   if (reply.status !== 200)
     throw notAuthenticated(`${who} refused: ${decodeFailure(reply.body).message}`);

@@ -78,7 +78,7 @@ export function connectGrpc(node: NetworkNode, target: LaneTarget, events: GrpcE
       if (pingMs > 0) stream.on('data', () => node.sessions.noteHeard(session, pingMs));
       stream.on('data', take);
     });
-    stream.on('error', (error: Error) => onLost(sessionReasonOf(error)));
+    stream.on('error', (error: Error) => onLost(sessionReasonOf(error, stream.rstCode)));
     stream.on('end', () =>
       onLost(withFaultCode('the peer ended the stream', ConnectionFault.closed)),
     );

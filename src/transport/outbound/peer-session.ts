@@ -72,7 +72,9 @@ export function openPeerSession(
 const protocolErrno = -505;
 
 /** Why a session has failed. Its streams get the same error, and may get it first. */
-export function sessionReasonOf(error: NodeJS.ErrnoException): string {
+export function sessionReasonOf(error: NodeJS.ErrnoException, resetCode?: number): string {
+  if (error.code === 'ERR_HTTP2_STREAM_ERROR' && resetCode === constants.NGHTTP2_INTERNAL_ERROR)
+    return `${error.message}; a proxy may limit the body (nginx needs \`client_max_body_size 0\`)`;
   if (error.code !== 'ERR_HTTP2_ERROR' || error.errno !== protocolErrno)
     return connectionReasonOf(error);
   return withFaultCode(

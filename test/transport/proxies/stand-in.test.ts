@@ -216,3 +216,22 @@ test('a server that sends PINGs and reads no answers is given up (slow)', async 
   a.transport.setPeer('b', `127.0.0.1:${(server.address() as AddressInfo).port}`);
   await runUntil(() => /PINGs are not read/.test(a.transport.failureOf?.('b') ?? ''));
 });
+
+test('a stream that is reset as by nginx is reported with the limit of the body', async (t) => {
+  const server = createServer().listen(0, '127.0.0.1');
+  server.on('stream', (stream) => stream.on('error', () => {}).destroy(new Error('too large')));
+  await once(server, 'listening');
+  const make = () => grpcTransport(unsecured);
+  const bench = transportBench({
+    make,
+    listen: '127.0.0.1:0',
+    clock: virtualClock(),
+    outboxBytesMax: 0,
+  });
+  t.after(() => bench.close().finally(() => server.close()));
+  const a = await bench.node({ nodeId: 'a' });
+  a.transport.setPeer('b', `127.0.0.1:${(server.address() as AddressInfo).port}`);
+  const report = () => a.events.find(({ name }) => name === 'peer-unreachable');
+  await until(() => report() !== undefined);
+  assert.match(String(report()?.fields.reason), /INTERNAL_ERROR.*client_max_body_size 0/);
+});

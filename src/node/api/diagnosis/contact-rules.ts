@@ -239,7 +239,7 @@ const mutualCauses = {
   'node-unreachable': {
     text: 'is cut off from',
     nextStep:
-      'Check its host, network and firewall. `kommander explain --url URL` at another node shows the other side.',
+      'Check its host, network, firewall and any proxy. `kommander explain --url URL` at another node shows the other side.',
   },
 } as const;
 
@@ -300,7 +300,7 @@ function peerFinding(
       return {
         ...finding,
         summary: `node ${nodeId} does not answer: the network is cut, or the node is frozen or gone`,
-        nextStep: `Check its host, network and firewall, and ask it: \`kommander explain --url URL\`. ${ifGone}`,
+        nextStep: `Check its host, network, firewall and any proxy, and ask it: \`kommander explain --url URL\`. ${ifGone}`,
       };
   }
 }
@@ -333,6 +333,6 @@ function brokenLinkFinding(brokenLinks: readonly Complaint[]): Finding {
     summary: `nodes that run do not reach each other: ${listed([...pairs])}`,
     evidence: evidenceOf(brokenLinks),
     nextStep:
-      'Check routes and firewalls in both directions, and the addresses in `kommander members`.',
+      'Check routes, firewalls and proxies in both directions, and the addresses in `kommander members`.',
   };
 }
