@@ -203,3 +203,37 @@ test('the first leader of a new partition has the highest priority, without a ti
     assert.equal(await cluster.drive(cluster.node('a').waitForLeader(partitionId), 500), 'b');
   }
 });
+
+test('after a failed transfer, the next priority is not passed over', async () => {
+  for (const waitMs of [0, 250, 500, 750]) {
+    await using cluster = await clusterWith('33200');
+    await cluster.run(waitMs);
+    await cluster.drive(cluster.node('a').replicate(1, 'put', 'entry'));
+    const leaders = leadersFromNow(cluster);
+    cluster.isolate(['b']);
+    await cluster.close('a');
+    await cluster.run(5_000);
+    assert.deepEqual(leaders, ['c'], `after ${waitMs} ms`);
+  }
+});
+
+for (const [reason, cause] of Object.entries(reasons)) {
+  test(`priority 0 returns the lead of a node that ${reason}, once another is fit`, async () => {
+    await using cluster = await clusterWith('33000');
+    await cluster.crash('b');
+    await cluster.run(3_000);
+    await cause(cluster);
+    void cluster.node('c').replicate(1, 'put', 'entry').catch(codeOf);
+    await cluster.run(6_000);
+    const { leader = '', term } = cluster.node('c').status().partitions[1] ?? {};
+    assert.match(leader, /[cde]/);
+    await cluster.run(10_000);
+    assert.equal(cluster.node('c').status().partitions[1]?.term, term);
+    await cluster.open('b', { electionPriority: 3 });
+    await cluster.run(30_000);
+    assert.ok(cluster.node('b').isLeader(1));
+    await cluster.drive(cluster.node('b').transferLeadership(1, leader));
+    await cluster.run(10_000);
+    assert.ok(cluster.node(leader).isLeader(1), 'an explicit transfer still holds');
+  });
+}

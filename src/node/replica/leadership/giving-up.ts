@@ -12,6 +12,7 @@ import { endBatching } from '../sending/batching.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { tryTransfer } from './handing-over.ts';
+import { tellIfLastResort } from './last-resort.ts';
 import { answeringVoters, chooseSuccessor, withLongestLog } from './successors.ts';
 
 /** After a disk failure, gives up every partition that this node leads. */
@@ -40,6 +41,7 @@ export function tryHandOverAtOnce(replicas: Replicas, partition: Partition): boo
   const successor = chooseSuccessor(replicas, candidates);
   if (successor === undefined) return false;
   const peer = must(replicas.peers.nodeIds.get(successor), 'the successor has a node');
+  tellIfLastResort(replicas, partition, successor);
   // The message follows the entries in the bulk lane: a successor without them could lose the
   // election to a voter that has more.
   replicas.peers.outbox.queue(peer, Lane.bulk, {

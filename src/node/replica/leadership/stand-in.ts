@@ -85,11 +85,14 @@ function isNeeded(replicas: Replicas, { raft }: Partition, standIn: StandIn): bo
   return !isQuorum(raft.confState, isPresent) && !votersOf(raft.confState).some(mayWin);
 }
 
+export function pauseTicksAfter({ settings }: Replicas, transferCount: number): number {
+  return Math.min(2 ** transferCount, pauseElectionsMax) * settings.electionTicks;
+}
+
 function handOver(replicas: Replicas, partition: Partition, standIn: StandIn): void {
-  const { node, settings } = replicas;
+  const { node } = replicas;
   const { transferCount: attempt, sinceTick } = standIn;
-  const pauseTicks = Math.min(2 ** attempt, pauseElectionsMax) * settings.electionTicks;
-  if (attempt > 0 && node.tickCount - sinceTick < pauseTicks) return;
+  if (attempt > 0 && node.tickCount - sinceTick < pauseTicksAfter(replicas, attempt)) return;
   const candidates = transferCandidates(replicas, partition).filter(
     (id) => priorityOf(replicas, id) !== 0 && partition.raft.progress.get(id)?.state !== 'snapshot',
   );

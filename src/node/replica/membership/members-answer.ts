@@ -22,6 +22,7 @@ import { nodesOf } from '../../peers/index.ts';
 import type { ReadResult, WaitLimits } from '../../shared/index.ts';
 import { Wait } from '../../shared/index.ts';
 import { notLeader } from '../leadership/errors.ts';
+import { tellIfLastResort } from '../leadership/last-resort.ts';
 import { submitRead } from '../reads/reads.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -109,7 +110,10 @@ function performRequest(
 ): void {
   const { raft, membership } = partition;
   const transferee = successor === undefined ? undefined : replicas.peers.replicaIds.get(successor);
-  if (transferee !== undefined) transferLeadership(raft, transferee);
+  if (transferee !== undefined) {
+    tellIfLastResort(replicas, partition, transferee);
+    transferLeadership(raft, transferee);
+  }
   if (!checksSettled || settlingIndex(partition) !== undefined) return;
   // Followers store the commit index lazily. If the remaining voters restarted before they had
   // stored that the last change of members is committed, they would come back with the former

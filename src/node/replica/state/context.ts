@@ -13,7 +13,7 @@ import type { AppendPause } from './appending.ts';
 import { type Comparisons, newComparisons } from './divergence.ts';
 import { newOwnStalls, type OwnStalls } from './elections.ts';
 import { type NodeLag, newNodeLag } from './lag.ts';
-import type { LeaderSurveys, Stall, StandIn } from './leadership.ts';
+import type { LastResort, LeaderSurveys, Stall, StandIn } from './leadership.ts';
 import type { VoterCheck } from './membership.ts';
 import { type MemoryWatch, newMemoryWatch } from './memory.ts';
 import { type NodeOutcomes, newNodeOutcomes } from './outcomes.ts';
@@ -143,6 +143,8 @@ export interface Replicas extends Shared {
   readonly stall: Stall<Partition>;
   /** @owner replica/leadership */
   readonly standIns: Map<Partition, StandIn>;
+  /** @owner replica/lag */
+  readonly lastResorts: Map<Partition, LastResort>;
   readonly leaderSurveys: LeaderSurveys;
   /** The recent stalls of this node's disk and event loop, which lengthen its election timeouts. */
   readonly ownStalls: OwnStalls;
@@ -183,6 +185,7 @@ export function newReplicas(
     massEvents: new Map(),
     stall: { conditions: new Map(), unreachedPeers: undefined, transferCounts: new Map() },
     standIns: new Map(),
+    lastResorts: new Map(),
     leaderSurveys: { newest: undefined, pending: new Map() },
     ownStalls: newOwnStalls(),
     crashReports: { count: 0 },

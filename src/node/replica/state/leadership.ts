@@ -5,7 +5,7 @@
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { ReplicaId, Term } from '../../../raft/types.ts';
+import type { LogIndex, ReplicaId, Term } from '../../../raft/types.ts';
 import { Waits } from '../../shared/index.ts';
 
 export interface Leadership {
@@ -19,6 +19,12 @@ export interface Leadership {
   search: LeaderSearch | undefined;
   /** Undefined unless this replica leads, and has entries that are not committed. */
   commitWait: CommitWait | undefined;
+  /** The successors of the failed transfers in a row. */
+  triedSuccessors: readonly ReplicaId[] | undefined;
+  /** How often this replica has offered a `LastResort` to others. @owner replica/lag */
+  returnCount: number;
+  /** When it may do so again. @owner replica/lag */
+  returnTick: number;
 }
 
 export function newLeadership(): Leadership {
@@ -28,6 +34,9 @@ export function newLeadership(): Leadership {
     discoveredLeader: undefined,
     search: undefined,
     commitWait: undefined,
+    triedSuccessors: undefined,
+    returnCount: 0,
+    returnTick: 0,
   };
 }
 
@@ -105,4 +114,13 @@ export interface StandIn {
   sinceTick: number;
   hasCampaigned: boolean;
   transferCount: number;
+}
+
+/** A leadership that priority 0 has got for lack of a better successor. @owner replica/lag */
+export interface LastResort {
+  readonly term: Term;
+  /** When the voters are asked next, and what they must have applied by then. */
+  dueTick: number;
+  index: LogIndex;
+  offerCount: number;
 }
