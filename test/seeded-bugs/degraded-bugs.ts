@@ -29,7 +29,7 @@ export const degradedBugs: readonly SeededBug[] = [
     says: 'Parts of a frame are no sign of progress.',
     profile: 'degraded',
     seed: 28,
-    places: [{ function: 'noteReceiving', beside: 'noteHeard', change: { returns: 'undefined' } }],
+    places: [{ function: 'noteReceiving', beside: 'hasContact', change: { returns: 'undefined' } }],
   },
   {
     id: 'priority-0-never-stands-in',

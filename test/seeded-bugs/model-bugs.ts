@@ -62,7 +62,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'sessions',
     seed: 2,
-    places: [{ function: 'dueExpiry', change: { replace: '>=', by: '<', at: 3 } }],
+    places: [{ function: 'dueExpiry', change: { replace: '>=', by: '<', at: 2 } }],
   },
   {
     id: 'sessions-never-expire',

@@ -8,8 +8,7 @@
 //    be committed at the previous check (`expectedIndex`).
 // 2. If there are suspects, a survey asks the peers for their applied indexes.
 // 3. An election timeout later, `applySurvey` gives its verdict on each suspect: it lags if it has
-// still
-//    not reached the highest of those indexes (`missedIndex`).
+//    still not reached the highest of those indexes (`missedIndex`).
 //
 // The whole node has "lasting lag" if a lagging replica applies nothing at all, or has lagged for
 // long.
