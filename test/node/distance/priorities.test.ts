@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { seededRandom } from '../../../src/base/random.ts';
+import { transfersMax } from '../../../src/node/replica/leadership/handing-over.ts';
 import { Lane } from '../../../src/ports/transport.ts';
 import { type Distances, distantCluster } from '../../support/distant-cluster.ts';
 import { codeOf, type NodeCluster } from '../../support/node-cluster.ts';
@@ -237,3 +238,34 @@ for (const [reason, cause] of Object.entries(reasons)) {
     assert.ok(cluster.node(leader).isLeader(1), 'an explicit transfer still holds');
   });
 }
+
+test('priority 0 returns many leaderships with few calls, and a bounded number at a time', async () => {
+  const partitions = transfersMax + 20;
+  await using cluster = await distantCluster({ roundTripMs: 10 }, { partitions }, (nodeId) => ({
+    electionPriority: nodeId === 'a' ? 3 : 0,
+  }));
+  await cluster.crash('c');
+  await cluster.run(3_000);
+  await cluster.close('a');
+  await cluster.open('c', { electionPriority: 0 });
+  await cluster.run(3_000);
+  const ledBy = (nodeId: string) =>
+    cluster
+      .node(nodeId)
+      .status()
+      .partitions.filter(({ leader }) => leader === nodeId).length;
+  assert.equal(ledBy('b'), partitions + 1);
+  let callCount = 0;
+  cluster.network.dropWhen(({ from, frame }) => {
+    for (const item of frame.items)
+      if (from === 'b' && item.kind === 'call' && item.topic === 'progress') callCount += 1;
+    return false;
+  });
+  await cluster.open('a', { electionPriority: 3 });
+  await cluster.until(() => ledBy('a') > 0, 'a leads');
+  await cluster.run(500);
+  assert.equal(ledBy('a'), transfersMax);
+  await cluster.run(3_000);
+  assert.equal(ledBy('a'), partitions + 1);
+  assert.ok(callCount < 10, `${callCount} calls`);
+});

@@ -322,10 +322,13 @@ for (const method of ['snapshotRange', 'restoreRange']) {
 
 test('the target of a merge gets another leader if its own cannot store the source (slow)', async () => {
   await using cluster = await counterCluster({ partitions: 2 });
+  await cluster.close('a');
+  await cluster.open('a', { electionPriority: 1 });
   await cluster.makeLeader('c', 1);
   await cluster.countAll('a');
   cluster.seat('c').disk.snapshotState = 'full';
   await cluster.drive(cluster.node('a').mergePartitions(1, 2));
+  assert.equal(await cluster.leader(1), 'b', 'the higher priority');
   cluster.seat('c').disk.snapshotState = 'good';
   await cluster.check(20 * electionMs);
 });

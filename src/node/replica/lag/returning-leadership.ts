@@ -2,9 +2,10 @@
 // voter of another priority can store entries, and keeps up with applying them.
 
 import { nothing } from '../../../base/codec.ts';
+import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
 import { callInBackground, type Topic } from '../../peers/index.ts';
 import { limitsIn } from '../../shared/index.ts';
-import { tryTransfer } from '../leadership/handing-over.ts';
+import { transfersMax, tryTransfer } from '../leadership/handing-over.ts';
 import { lastResortNotice, type Notice } from '../leadership/last-resort.ts';
 import { pauseTicksAfter } from '../leadership/stand-in.ts';
 import { priorityOf } from '../leadership/successors.ts';
@@ -30,36 +31,59 @@ export const lastResortTopic: Topic<Notice, void, Replicas> = {
   },
 };
 
-/** Called at every tick. */
+/** Called at every tick. All partitions have their turn together, to share the calls. */
 export function tickLastResorts(replicas: Replicas): void {
   const { lastResorts, node, partitions, settings } = replicas;
+  if (node.tickCount % (2 * settings.electionTicks) !== 0) return;
+  const due: [Partition, LastResort][] = [];
   for (const [partition, resort] of lastResorts) {
     if (node.tickCount < resort.dueTick) continue;
-    resort.dueTick = node.tickCount + 2 * settings.electionTicks;
     const isCurrent = partitions.get(partition.id) === partition && isLeading(replicas, partition);
     if (!isCurrent || partition.raft.currentTerm !== resort.term) lastResorts.delete(partition);
-    else if (node.tickCount >= partition.leadership.returnTick)
-      void offer(replicas, partition, resort);
+    else if (node.tickCount >= partition.leadership.returnTick) due.push([partition, resort]);
+  }
+  if (due.length > 0) void offer(replicas, due);
+}
+
+async function offer(replicas: Replicas, due: readonly [Partition, LastResort][]): Promise<void> {
+  const indexes = await appliedByFitVoters(
+    replicas,
+    due.map(([partition]) => partition),
+  );
+  let transferCount = 0;
+  for (const [at, [partition, resort]] of due.entries()) {
+    const { raft, leadership, applyState } = partition;
+    const keepsUp = (voter: ReplicaId): boolean => (indexes.get(voter)?.[at] ?? -1) >= resort.index;
+    const choice = {
+      candidates: raft.confState.voters.filter(keepsUp),
+      attempt: resort.offerCount,
+    };
+    resort.index = applyState.lastApplied;
+    if (transferCount === transfersMax || raft.currentTerm !== resort.term) continue;
+    if (!tryTransfer(replicas, partition, choice)) continue;
+    transferCount += 1;
+    resort.offerCount += 1;
+    // The pause outlasts the term, for a voter may look fit and hand the leadership back each time.
+    leadership.returnCount += 1;
+    leadership.returnTick =
+      replicas.node.tickCount + pauseTicksAfter(replicas, leadership.returnCount);
   }
 }
 
-async function offer(replicas: Replicas, partition: Partition, resort: LastResort): Promise<void> {
-  const { peers, node, settings } = replicas;
-  const { id, raft, leadership } = partition;
-  const { index } = resort;
-  resort.index = partition.applyState.lastApplied;
+/** The applied indexes of those voters that may lead, and are healthy. */
+async function appliedByFitVoters(
+  replicas: Replicas,
+  partitions: readonly Partition[],
+): Promise<Map<ReplicaId, readonly LogIndex[]>> {
+  const { peers, settings } = replicas;
   const limits = limitsIn(replicas, settings.electionMs);
-  const call = { topic: progressTopic, request: [id], limits };
-  const willing = raft.confState.voters.filter((voter) => priorityOf(replicas, voter) !== 0);
+  const call = { topic: progressTopic, request: partitions.map(({ id }) => id), limits };
+  const voters = new Set(partitions.flatMap(({ raft }) => raft.confState.voters));
+  const willing = [...voters].filter((voter) => priorityOf(replicas, voter) !== 0);
   const asking = willing.map(async (voter) => {
     const progress = await callInBackground(peers, peers.nodeIds.get(voter) ?? '', call);
     const isHealthy = progress?.canStore === true && !progress.hasLastingLag;
-    return isHealthy && (progress.appliedIndexes[0] ?? 0) >= index ? voter : [];
+    return [voter, isHealthy ? progress.appliedIndexes : []] as const;
   });
-  const choice = { candidates: (await Promise.all(asking)).flat(), attempt: resort.offerCount };
-  if (raft.currentTerm !== resort.term || !tryTransfer(replicas, partition, choice)) return;
-  resort.offerCount += 1;
-  // The pause outlasts the term, for a voter may look fit and hand the leadership back each time.
-  leadership.returnCount += 1;
-  leadership.returnTick = node.tickCount + pauseTicksAfter(replicas, leadership.returnCount);
+  return new Map(await Promise.all(asking));
 }

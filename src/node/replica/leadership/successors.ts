@@ -1,6 +1,7 @@
 // Chooses who leads next, whatever the reason for the change. The caller knows which voters are
 // fit for its reason, and `electionPriority` decides among those.
 
+import type { NodeId } from '../../../ports/transport.ts';
 import { successors } from '../../../raft/raft.ts';
 import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
 import { hasContact } from '../../peers/index.ts';
@@ -10,21 +11,26 @@ import type { Partition } from '../state/partition.ts';
 /**
  * The first candidate with the highest priority. One whose priority is unknown ranks with the best.
  *
- * @param attempt counts the failed transfers: each goes on to the next candidate, so that priority
- *   0 is the last resort
  * @param spread different numbers choose different candidates of the highest priority
  */
 export function chooseSuccessor(
   replicas: Replicas,
   candidates: readonly ReplicaId[],
-  { attempt = 0, spread = 0 }: { readonly attempt?: number; readonly spread?: number } = {},
+  spread = 0,
 ): ReplicaId | undefined {
-  if (candidates.length === 0) return undefined;
   const highest = Math.max(...candidates.map((id) => priorityOf(replicas, id) ?? 1));
-  const rankOf = (id: ReplicaId): number => highest - (priorityOf(replicas, id) ?? highest);
-  const ranked = candidates.toSorted((a, b) => rankOf(a) - rankOf(b));
-  const bestCount = ranked.filter((id) => rankOf(id) === 0).length;
-  return ranked[((spread % bestCount) + attempt) % ranked.length];
+  const best = candidates.filter((id) => (priorityOf(replicas, id) ?? highest) === highest);
+  return best[spread % best.length];
+}
+
+/** `chooseSuccessor` for callers that know the candidates by their nodes. */
+export function chooseSuccessorNode(
+  replicas: Replicas,
+  candidates: readonly NodeId[],
+  spread = 0,
+): NodeId | undefined {
+  const ids = candidates.flatMap((nodeId) => replicas.peers.replicaIds.get(nodeId) ?? []);
+  return replicas.peers.nodeIds.get(chooseSuccessor(replicas, ids, spread) ?? 0);
 }
 
 /**

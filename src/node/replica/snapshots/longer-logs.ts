@@ -64,9 +64,11 @@ async function handOver(
   search: LogSearch,
 ): Promise<void> {
   const { fromIndex: missingIndex, term } = search;
-  const candidates = await votersWith(replicas, partition, missingIndex);
-  for (const attempt of candidates.keys()) {
-    const to = replicas.peers.nodeIds.get(chooseSuccessor(replicas, candidates, { attempt }) ?? 0);
+  let untried = await votersWith(replicas, partition, missingIndex);
+  while (untried.length > 0) {
+    const successor = chooseSuccessor(replicas, untried);
+    untried = untried.filter((id) => id !== successor);
+    const to = replicas.peers.nodeIds.get(successor ?? 0);
     if (to === undefined) continue;
     const isCurrent = isLeading(replicas, partition) && partition.raft.currentTerm === term;
     if (!isCurrent || replicas.node.state !== 'running') return;

@@ -119,8 +119,9 @@ export interface StandIn {
 /** A leadership that priority 0 has got for lack of a better successor. @owner replica/lag */
 export interface LastResort {
   readonly term: Term;
-  /** When the voters are asked next, and what they must have applied by then. */
-  dueTick: number;
+  /** By then, the election of that term is over. */
+  readonly dueTick: number;
+  /** What a voter must have applied when it is asked next. */
   index: LogIndex;
   offerCount: number;
 }
