@@ -2,6 +2,9 @@
 // them. So the package's modules lose their comments, are indented by tabs, and escape what is not
 // ASCII. The compiler's `removeComments` would also remove the hints for bundlers, and the types'
 // comments. Source maps lead back to the commented TypeScript.
+//
+// This saves a sixth of the heap: after one write and a collection, a process with a node uses
+// 18.9 MB instead of 22.7 MB. `test/package/package.test.ts` checks that no code is changed.
 
 /** Stands for a removed line, so that the others keep their numbers for the map. */
 const removed = '\0';

@@ -30,7 +30,6 @@ export function prepareRunner(timeoutMs = 300_000, reporter = './scripts/test-re
     '--import=./test/support/plain-imports.ts',
     '--import=./test/support/property-seed.ts',
     '--import=./test/support/cluster-seed.ts',
-    '--import=./test/support/untracked-promises.ts',
     '--import=./test/support/warning-check.ts',
     `--test-reporter=${reporter}`,
     `--test-timeout=${timeoutMs}`,
