@@ -149,7 +149,9 @@ for (const [ran, own, advice, edit] of cases)
 
 test('what migrate refuses can be deployed, and an irreversible release undone', async (t) => {
   const { base, deploy, migrate } = await begin(t);
-  const required = await release(base, { '1.sql': rebuild('id, a', 'id TEXT, a TEXT NOT NULL') });
+  const required = await release(base, {
+    '1.sql': rebuild('id, a', 'id TEXT, a TEXT, b TEXT NOT NULL'),
+  });
   const final = await release(required, {
     '2.sql': '-- kommander: irreversible\nSELECT 1',
     'shop.ts': source('queries: {}'),

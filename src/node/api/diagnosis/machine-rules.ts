@@ -60,7 +60,7 @@ export function rollbackFindings({ ownReport, machines, stores = new Map() }: Fa
       );
       const isLost = emptyIds.length > 1 && withoutQuorum.includes(name);
       const advice = isLost
-        ? 'Most of its copies are lost, so it cannot continue by itself. Restore a backup, or run `kommander recover` on the remaining disks'
+        ? 'Most of its copies are lost, so it cannot continue by itself. Restore a backup, or run `kommander recover plan` on the remaining disks'
         : `Deploy an image that has "${name}", and it continues; until then, its replicas cannot move to other nodes or disks`;
       return {
         cause: 'service-absent',
