@@ -114,3 +114,9 @@ test('without an observer it is refused at once', () => {
     });
   }
 });
+
+test('no failed timer is omitted', () => {
+  const { report, take } = limited();
+  for (const id of 'abc') report('warn', 'timer-failed', { partitionId: 1, id });
+  assert.equal(take().length, 3);
+});

@@ -14,6 +14,8 @@ const quietMsDefault = 10_000;
 /** The highest number of kinds; further ones count as one kind. */
 export const kindsMax = 256;
 const otherKinds = 'others';
+/** Its source leaves out repeats, and the rest may be the only trace of a timer. */
+const unlimitedName = 'timer-failed';
 /** Fields that name the subject of an event. */
 const subjectFields = ['peer', 'from', 'address', 'partitionId'] as const;
 
@@ -40,7 +42,8 @@ interface Kind {
  * peer or partition) at most every `quietMs`. In between only the latest event is kept. That event
  * is reported at the end of the time, with `unreportedCount`, the number of omitted events before
  * it. Events of the levels `info` and `debug` are forwarded at once; before an `info`, delayed
- * events about the same peer or partition are reported, so that the order is kept.
+ * events about the same peer or partition are reported, so that the order is kept. No
+ * `timer-failed` is omitted.
  *
  * @param quietMs default: ten seconds
  * @throws INVALID_ARGUMENT `observer` is not a function
@@ -65,7 +68,7 @@ export function limitRepeats(
 
   function observe(event: ObservedEvent): void {
     const subject = subjectOf(event);
-    if (event.level === 'warn' || event.level === 'error') {
+    if ((event.level === 'warn' || event.level === 'error') && event.name !== unlimitedName) {
       limit(event, subject);
       return;
     }

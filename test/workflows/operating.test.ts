@@ -101,6 +101,8 @@ test('failed messages are listed, retried and removed as the finding says', asyn
   });
   const table = await run(/`kommander (.*?)`/.exec(advice)?.[1] ?? '');
   assert.match(table, /press +ada +mint ada +COMMAND_FAILED +"ada"\n.*bob/);
+  assert.doesNotMatch(table, /there may be more/);
+  assert.match(await run('messages list mint --limit 1'), /there may be more/);
   const [ada, bob] = table.match(/^\w+-\S+/gm) ?? [];
   const json: unknown = JSON.parse(await run('messages list mint --limit 1 --output json'));
   assert.partialDeepStrictEqual(json, { messages: [{ id: ada, input: 'ada' }] });

@@ -30,7 +30,7 @@ export function addMessageCommands(program: Command): void {
       const json = await callRoute<FailedMessagesJson>(targetOf(command), '/v1/messages/failed', {
         body,
       });
-      show(command, json, () => tableOf(json));
+      show(command, json, () => tableOf(json) + remarkOn(json, body.limit));
     });
 
   for (const [name, summary] of [
@@ -57,12 +57,19 @@ function tableOf({ messages }: FailedMessagesJson): string {
   const rows = messages.map(({ id, command, key, from, timer, refusal, input }) => [
     id,
     command,
-    key || '-',
+    cutToFit(key, 72) || '-',
     timer === undefined ? `${from.service} ${from.key}` : `timer ${timer}`,
     refusal.details === undefined ? refusal.code : `${refusal.code} ${shortJson(refusal.details)}`,
     shortJson(input),
   ]);
   return tableText(['id', 'command', 'key', 'from', 'failure', 'input'], rows);
+}
+
+/** A partition also ends its part of the list at about 1 MiB. */
+function remarkOn({ messages }: FailedMessagesJson, limit: number): string {
+  const mayBeCut =
+    messages.length === limit || Buffer.byteLength(JSON.stringify(messages)) > 2 ** 18;
+  return mayBeCut ? 'there may be more: raise --limit, or retry or remove these first\n' : '';
 }
 
 function shortJson(value: unknown): string {

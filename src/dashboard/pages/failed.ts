@@ -47,7 +47,7 @@ const limits = { shownMax: 20, listedMax: 1_000 } as const;
 export function failedMessagesPage(service: string, query: Query): Page<Listed<FailedMessage>> {
   return failedPage<FailedMessage>(query, {
     noun: 'message',
-    title: 'Failed messages',
+    title: 'Failed messages and timers',
     requestFields: { service },
     retryEffect:
       'The command of a message or timer runs again. If it fails again, it returns to this list.',
@@ -69,7 +69,7 @@ export function failedMessagesPage(service: string, query: Query): Page<Listed<F
             : html`<samp>${JSON.stringify(input).slice(0, 300)}</samp>`,
       },
       {
-        title: 'Refusal',
+        title: 'Failure',
         style: 'text',
         cell: ({ id, refusal, input }) =>
           collapsible(refusal.code, { Input: input, Details: refusal.details, Id: id }),

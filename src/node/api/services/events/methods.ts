@@ -57,7 +57,8 @@ export function eventMethods(ownerOf: () => Owner): EventMethods {
   ) {
     const journals = journalsOf(machine, options);
     const { limit = 100 } = options ?? {};
-    if (!Number.isInteger(limit) || limit < 1 || limit > 1_000) throw badArgument('limit', limit);
+    if (!Number.isInteger(limit) || limit < 1 || limit > 1_000)
+      throw badArgument('limit', `${String(limit)}; give 1 to 1,000`);
     return await listFailed(journals, { consumer, limit });
   }
   return {
