@@ -370,6 +370,32 @@ test('the state of another node ends the finding about a listener (slow)', async
   assert.equal(await evidenceOf(cluster), '');
 });
 
+test('the finding about a listener advises only what can mend the state (slow)', async () => {
+  for (const [isShared, isCompacted] of [
+    [false, false],
+    [true, false],
+    [false, true],
+    [true, true],
+  ]) {
+    await using cluster = logOnly();
+    const [first, second] = [program(), program()];
+    await cluster.open('a', throwing(first));
+    await resume(cluster, 'b', [], { ...(isShared ? throwing(second) : {}), joinAs: 'learner' });
+    await cluster.drive(cluster.node('a').replicate(1, 'bad', 'x'));
+    await write(cluster);
+    if (isCompacted) first.saved = [...first.state];
+    await cluster.drive(cluster.node('a').checkpoint(1));
+    await cluster.run(1_000);
+    const all = await findings(cluster, 'entries-missed');
+    const { nextStep } = all.find(({ nodeId }) => nodeId === 'a') ?? assert.fail();
+    assert.deepEqual(
+      [/from before that entry/, /a state of node b /, /yourself/].map((it) => it.test(nextStep)),
+      [!isCompacted, !isShared, isShared && isCompacted],
+      nextStep,
+    );
+  }
+});
+
 test('a listener that throws beside a worker thread is reported too (slow)', async (t) => {
   const settings = { data: temporaryDirectory(t), worker: true, proposalTimeoutMs: 120_000 };
   await using node = await openNode({ ...settings, logger() {}, ...throwing(program()) });
