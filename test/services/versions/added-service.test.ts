@@ -78,6 +78,11 @@ test('a rollback without a service is ready, and a new release without it is not
     findings.map(({ cause }) => cause),
     ['service-absent', 'service-absent'],
   );
+  const { partitions } = await cluster.drive(cluster.node('a').verify());
+  assert.deepEqual(
+    partitions.flatMap(({ skipped }) => skipped.map(({ reason }) => reason)).sort(),
+    ['this image lacks the service "tables"', 'this image lacks the service "waiting"'],
+  );
   const overview = await cluster.drive(cluster.node('a').overview());
   assert.match(
     verdictOf({ cluster: overview, answeredMs: 0, nowMs: 0 }).headline,
