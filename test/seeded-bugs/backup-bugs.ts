@@ -67,7 +67,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A shipper that finds its place empty begins another backup there.',
     profile: 'calm',
     model: 'backup-places',
-    seed: 4,
+    seed: 21,
     places: [{ function: 'checkMayBegin', change: { returns: 'undefined' } }],
   },
   {
@@ -83,7 +83,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A node tells the age that the shipper tells, whatever its own place has.',
     profile: 'calm',
     model: 'backup-places',
-    seed: 23,
+    seed: 15,
     places: [
       { function: 'checkMark', beside: 'checkDestination', change: { returns: 'undefined' } },
     ],
@@ -93,7 +93,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A shipper looks for the objects of its newest recovery point only in a sweep.',
     profile: 'calm',
     model: 'backup-places',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'confirmedLoss', change: { returns: 'undefined' } }],
   },
   {

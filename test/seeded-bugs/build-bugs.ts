@@ -10,7 +10,7 @@ export const buildBugs: readonly SeededBug[] = [
     id: 'entries-overtake-numbers',
     says: 'A leader sends entries and snapshots to a peer that does not know their build.',
     ...inModel,
-    seed: 48,
+    seed: 3,
     places: [{ function: 'hasNumbers', change: { returns: 'true' } }],
   },
   {
@@ -31,21 +31,21 @@ export const buildBugs: readonly SeededBug[] = [
     id: 'rebuild-loses-a-column',
     says: 'A migration drops what another branch has added.',
     ...onBranches,
-    seed: 12,
+    seed: 9,
     places: [{ function: 'checkLosses', change: { returns: 'undefined' } }],
   },
   {
     id: 'build-lacks-its-index',
     says: 'A build takes over although an index that it needs is gone.',
     ...onBranches,
-    seed: 2,
+    seed: 12,
     places: [{ function: 'lackOf', change: { returns: '[]' } }],
   },
   {
     id: 'backport-runs-again',
     says: 'A file runs again under the name that another branch has given it.',
     ...onBranches,
-    seed: 6,
+    seed: 2,
     places: [
       {
         function: 'dueOf',

@@ -132,14 +132,14 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'probe-never-resumed',
     says: 'A lost append, or its lost answer, holds a replica back until the next term.',
     profile: 'quick',
-    seed: 2,
+    seed: 1,
     places: [{ function: 'handleHeartbeatResponse', change: { without: 'isPaused' } }],
   },
   {
     id: 'window-never-freed',
     says: 'What is acknowledged stays in the window, which is full for ever.',
     profile: 'quick',
-    seed: 3,
+    seed: 2,
     places: [{ function: 'freeInflightsThrough', change: { condition: 'never' } }],
   },
   {
@@ -238,7 +238,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'snapshot-damage-not-noticed',
     says: 'Damage of a stored snapshot is given to a state machine, or to a peer.',
     profile: 'snapshots',
-    seed: 1,
+    seed: 4,
     places: [{ function: 'decodeBlock', change: { condition: 'never', at: 2 } }],
   },
   {
@@ -295,7 +295,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'changes-overlap',
     says: 'A change of the members is taken while another one is not applied yet.',
     profile: 'membership',
-    seed: 9,
+    seed: 3,
     places: [{ function: 'confChangeRefusal', change: { condition: 'never' } }],
   },
   {
@@ -384,14 +384,14 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'read-before-first-commit',
     says: 'A new leader answers reads before an entry of its own term is committed.',
     profile: 'quick',
-    seed: 15,
+    seed: 2,
     places: [{ function: 'hasCommittedInTerm', change: { returns: 'true' } }],
   },
   {
     id: 'read-without-round',
     says: 'A leader answers a read without asking whether it still leads.',
     profile: 'moments',
-    seed: 22,
+    seed: 6,
     places: [{ function: 'handleReadIndex', change: { condition: 'always', at: 3 } }],
   },
   {
@@ -428,7 +428,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'new-leader-without-fence',
     says: 'A new leader overlooks the split or seal that it has inherited.',
     profile: 'ranges',
-    seed: 4,
+    seed: 22,
     places: [{ function: 'mayHoldStep', change: { returns: 'false' } }],
   },
   {
@@ -499,7 +499,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'later-leader-inherits',
     says: 'A later leader of the source leads the new partition in the term of the split.',
     profile: 'ranges',
-    seed: 47,
+    seed: 32,
     places: [{ function: 'leadAfterSplit', change: { only: 'right', of: '&&' } }],
   },
   {

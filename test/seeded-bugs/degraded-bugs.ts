@@ -7,7 +7,7 @@ export const degradedBugs: readonly SeededBug[] = [
     id: 'stalls-not-measured',
     says: 'A node that has stalled keeps its configured election timeout.',
     profile: 'degraded',
-    seed: 83,
+    seed: 2,
     places: [{ function: 'noteDelay', change: { returns: 'undefined' } }],
   },
   {

@@ -45,7 +45,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'The error of the last attempt says that the write had no effect, although an earlier one may have.',
     profile: 'quick',
     model: 'sessions',
-    seed: 4,
+    seed: 3,
     places: [{ function: 'uncertain', beside: 'retry', change: { condition: 'always' } }],
   },
   {
@@ -125,7 +125,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'After a split, all writes of a group go to the owner of its first key.',
     profile: 'ranges',
     model: 'sessions',
-    seed: 5,
+    seed: 7,
     places: [{ function: 'hasOutlivedRange', change: { returns: 'false' } }],
   },
   {
@@ -150,7 +150,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A leader calls a ticket unknown that a follower has applied before it.',
     profile: 'ranges',
     model: 'tickets',
-    seed: 4,
+    seed: 8,
     places: [{ function: 'mustWait', beside: 'judge', change: { replace: '>', by: '<' } }],
   },
   {
@@ -245,7 +245,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A restart ends the promises of a voter.',
     profile: 'leases',
     model: 'reads',
-    seed: 5,
+    seed: 3,
     places: [{ function: 'isPromised', change: { only: 'left', of: '||' } }],
   },
   {
@@ -305,7 +305,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 5,
+    seed: 8,
     places: [
       { function: 'noteChanged', beside: 'compareAtCheckpoint', change: { returns: 'undefined' } },
     ],
@@ -522,7 +522,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A query of a service runs on the local replica without waiting for the leader.',
     profile: 'moments',
     model: 'busy',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'submitQuery', change: { condition: 'always', at: 3 } }],
   },
 ];
