@@ -6,8 +6,7 @@
 //     [--transport socket|grpc|rest] [--wal segment|rocksdb|sqlite] [--security none|mtls|…]
 //
 // `--speed 10` makes ten times the calls, and keeps idempotency keys and backups a tenth as long.
-// Expected: no slope but that of the disk, until the log has filled its first files.
-// benchmarks/README.md explains the columns.
+// benchmarks/README.md explains the columns, and what may grow at first.
 
 import { existsSync, readdirSync, statSync } from 'node:fs';
 import { join, resolve } from 'node:path';
