@@ -27,6 +27,10 @@ const mint = defineMachine({
     order: command(byKey, (_, key, context) => {
       context.send(mint.commands.press, key);
     }),
+    melt: command({ key: ({ key }: { key: string; text: string }) => key }, () => assert.fail()),
+    recall: command(byKey, (_, key, context) => {
+      context.send(mint.commands.melt, { key, text: '"'.repeat(20_000) });
+    }),
   },
   queries: { count: query(byKey, (coins, key) => coins.get(key)) },
 });
@@ -115,4 +119,20 @@ test('failed messages are listed, retried and removed as the finding says', asyn
   assert.equal(await coins.count('bob'), undefined);
   for (const service of ['mint', 'jobs'])
     assert.equal(await run(`messages list ${service}`), 'no failed messages\n');
+});
+
+test('a list that was cut for its size says so beside the table, whose keys are whole', async () => {
+  const own = await opened();
+  const key = 'k'.repeat(100);
+  // Each quote is stored as 8 characters, so the seventh message passes 1 MiB.
+  for (let count = 0; count < 8; count++)
+    await own.node('a').service(mint).recall(key, { waitForMessages: true });
+  const environment = { KOMMANDER_URL: own.url('a'), KOMMANDER_HTTP_TOKEN: portTokens.full };
+  const { stdout, stderr } = await runCommand(['messages', 'list', 'mint'], environment);
+  const rows = stdout.trimEnd().split('\n').slice(1);
+  assert.deepEqual(
+    rows.map((row) => row.split(/ +/)[2]),
+    Array(7).fill(key),
+  );
+  assert.match(stderr, /there may be more/);
 });

@@ -7,7 +7,7 @@ import { countIn } from '../arguments.ts';
 import { addClusterCommand, addCommand } from '../command.ts';
 import { callRoute } from '../remote/requests.ts';
 import { targetOf } from '../remote/target.ts';
-import { show } from '../terminal/output.ts';
+import { isJson, note, show } from '../terminal/output.ts';
 import { cutToFit, tableText } from '../terminal/table.ts';
 
 export function addMessageCommands(program: Command): void {
@@ -30,7 +30,9 @@ export function addMessageCommands(program: Command): void {
       const json = await callRoute<FailedMessagesJson>(targetOf(command), '/v1/messages/failed', {
         body,
       });
-      show(command, json, () => tableOf(json) + remarkOn(json, body.limit));
+      show(command, json, tableOf);
+      if (!isJson(command) && mayBeCut(json, body.limit))
+        note(command, 'there may be more: raise --limit, or retry or remove these first');
     });
 
   for (const [name, summary] of [
@@ -57,7 +59,7 @@ function tableOf({ messages }: FailedMessagesJson): string {
   const rows = messages.map(({ id, command, key, from, timer, refusal, input }) => [
     id,
     command,
-    cutToFit(key, 72) || '-',
+    key || '-',
     timer === undefined ? `${from.service} ${from.key}` : `timer ${timer}`,
     refusal.details === undefined ? refusal.code : `${refusal.code} ${shortJson(refusal.details)}`,
     shortJson(input),
@@ -65,11 +67,9 @@ function tableOf({ messages }: FailedMessagesJson): string {
   return tableText(['id', 'command', 'key', 'from', 'failure', 'input'], rows);
 }
 
-/** A partition also ends its part of the list at about 1 MiB. */
-function remarkOn({ messages }: FailedMessagesJson, limit: number): string {
-  const mayBeCut =
-    messages.length === limit || Buffer.byteLength(JSON.stringify(messages)) > 2 ** 18;
-  return mayBeCut ? 'there may be more: raise --limit, or retry or remove these first\n' : '';
+/** A partition lists 1 MiB of stored text, where escapes make inputs up to 4 times as long. */
+function mayBeCut({ messages }: FailedMessagesJson, limit: number): boolean {
+  return messages.length === limit || JSON.stringify(messages).length > 2 ** 17;
 }
 
 function shortJson(value: unknown): string {
