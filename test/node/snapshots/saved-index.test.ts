@@ -396,6 +396,29 @@ test('the finding about a listener advises only what can mend the state (slow)',
   }
 });
 
+test('a node that could not report a gap is not named as the source of a state (slow)', async () => {
+  const peers = {
+    'is down': program().options,
+    'has no state': {},
+    'does not record a failed listener': { listeners: throwing(program()).listeners },
+  };
+  for (const [what, options] of Object.entries(peers)) {
+    await using cluster = logOnly();
+    await cluster.open('a', throwing(program()));
+    const peer = await cluster.open('b', {
+      ...through(cluster, 'a'),
+      ...options,
+      joinAs: 'learner',
+    });
+    await cluster.drive(peer.waitForReady());
+    await cluster.drive(cluster.node('a').replicate(1, 'bad', 'x'));
+    await cluster.run(300);
+    if (what === 'is down') await cluster.drive(peer.close());
+    const [{ nextStep } = assert.fail()] = await findings(cluster, 'entries-missed');
+    assert.match(nextStep, /a state from before that entry\.$/, `${what}: ${nextStep}`);
+  }
+});
+
 test('a listener that throws beside a worker thread is reported too (slow)', async (t) => {
   const settings = { data: temporaryDirectory(t), worker: true, proposalTimeoutMs: 120_000 };
   await using node = await openNode({ ...settings, logger() {}, ...throwing(program()) });

@@ -29,7 +29,7 @@ export interface StoreReport {
   readonly message: string;
   /** Whether the partition has another voter. */
   readonly hasPeers: boolean;
-  /** Whether the node has stopped trying to rebuild the replica. */
+  /** Whether the node has stopped trying to rebuild the replica, or cannot replay the entry. */
   readonly isGivenUp: boolean;
   /** Why the last rebuild has failed. */
   readonly failure: string | undefined;
