@@ -2,13 +2,12 @@
 // from which the limits of its requests and pauses follow.
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
-import { machineField } from '../../cluster/partition-map.ts';
 import type { NodeId } from '../../ports/node-id.ts';
 import { pauseFor, takesCalls } from '../peers/index.ts';
 import type { Partition } from '../replica/index.ts';
 import {
+  absenceReason,
   isLeading,
-  isOfAbsentMachine,
   LocalOrigin,
   partitionOf,
   submitProposal,
@@ -115,9 +114,7 @@ export function timedOut(
   { id }: Partition,
   reason: string,
 ): KommanderError {
-  const absence = isOfAbsentMachine(control.replicas, id)
-    ? `this image lacks the service "${machineField(control.cluster.map, id).machine}", so first deploy one that has it`
-    : undefined;
+  const absence = absenceReason(control.replicas, id);
   const why =
     formingReason(control) ?? absence ?? unreachableVoters(control.replicas, id) ?? reason;
   return isChanging

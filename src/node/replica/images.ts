@@ -83,6 +83,12 @@ export function isOfAbsentMachine(replicas: Replicas, partitionId: PartitionId):
   return name !== undefined && absentMachines(replicas).includes(name);
 }
 
+/** Why the partition of an absent machine has no leader. */
+export function absenceReason(replicas: Replicas, id: PartitionId): string | undefined {
+  if (!isOfAbsentMachine(replicas, id)) return undefined;
+  return `this image lacks the service "${mappedMachineOf(replicas, id)}", so first deploy one that has it`;
+}
+
 /**
  * The machine of a partition, if this disk was added or emptied while that was absent, and so has
  * none of its data. Were such a node ready, a rollout would go on to replace the remaining copies.

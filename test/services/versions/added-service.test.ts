@@ -81,7 +81,9 @@ test('a rollback without a service is ready, and a new release without it is not
   const { partitions } = await cluster.drive(cluster.node('a').verify());
   assert.deepEqual(
     partitions.flatMap(({ skipped }) => skipped.map(({ reason }) => reason)).sort(),
-    ['this image lacks the service "tables"', 'this image lacks the service "waiting"'],
+    ['tables', 'waiting'].map(
+      (name) => `this image lacks the service "${name}", so first deploy one that has it`,
+    ),
   );
   const overview = await cluster.drive(cluster.node('a').overview());
   assert.match(

@@ -1,15 +1,14 @@
 // Implements `verify`, which checks whether replicas have diverged: this node asks the leader of
 // each partition to compare the digests of its replicas.
 
-import { isKommanderError, type KommanderError } from '../../../base/errors.ts';
-import { machineField } from '../../../cluster/partition-map.ts';
+import { isKommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { isUnknownCall, retry, retryOn } from '../../peers/index.ts';
 import {
+  absenceReason,
   callLeader,
   compareTopic,
   earlierRelease,
-  isOfAbsentMachine,
   outcomes,
   partitionOf,
   uncompared,
@@ -69,13 +68,8 @@ export async function verifyOne(
     if (!isKommanderError(error) || error.code === 'ABORTED') throw error;
     checkOpen(api);
     const nodeId = isKommanderError(error, 'PEER_UNAVAILABLE') ? error.details.peer : undefined;
-    const reason = reasonOf(api, partitionId, error);
+    const absence = error.code === 'NO_LEADER' && absenceReason(api.replicas, partitionId);
+    const reason = absence || (isUnknownCall(error) ? earlierRelease : error.message);
     return { ...uncompared(partitionId), outcome: 'incomplete', skipped: [{ nodeId, reason }] };
   }
-}
-
-function reasonOf({ replicas, cluster }: Api, id: PartitionId, error: KommanderError): string {
-  if (error.code === 'NO_LEADER' && isOfAbsentMachine(replicas, id))
-    return `this image lacks the service "${machineField(cluster.map, id).machine}"`;
-  return isUnknownCall(error) ? earlierRelease : error.message;
 }
