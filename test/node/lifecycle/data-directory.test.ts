@@ -193,3 +193,12 @@ test('what has no safe default is refused by its name, before anything is opened
     await assert.rejects(withDefaults(options as StartOptions), { details: { option }, message });
   await withDefaults({ data, nodeId: 'a', members, secret });
 });
+
+test('the default log says what the state machine has thrown (slow)', async (t) => {
+  const lines: string[] = [];
+  t.mock.method(console, 'error', (line: string) => lines.push(line));
+  const stateMachine = () => ({ apply: () => assert.fail('no such pool') });
+  await using node = await openNode({ data: temporaryDirectory(t), stateMachine });
+  await assert.rejects(node.replicate(1, 'lease', 'x'), { code: 'APPLY_FAILED' });
+  assert.match(lines.join('\n'), /replica-stopped .* restart the node.*; caused by .*no such pool/);
+});
