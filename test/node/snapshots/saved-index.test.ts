@@ -400,7 +400,7 @@ test('a node that could not report a gap is not named as the source of a state (
   const peers = {
     'is down': program().options,
     'has no state': {},
-    'does not record a failed listener': { listeners: throwing(program()).listeners },
+    'does not record a failed listener': { listeners: { ...throwing(program()).listeners } },
   };
   for (const [what, options] of Object.entries(peers)) {
     await using cluster = logOnly();
