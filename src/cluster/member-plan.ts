@@ -243,7 +243,7 @@ function wantedMembers(
 /** Explains why these voters lack a reachable majority; undefined if they have one. */
 export function missingMajority(
   voters: readonly NodeId[],
-  { isReachable }: MemberWishes,
+  { isReachable }: Pick<MemberWishes, 'isReachable'>,
 ): string | undefined {
   const missing = voters.filter((nodeId) => !isReachable(nodeId));
   const neededCount = Math.floor(voters.length / 2) + 1;

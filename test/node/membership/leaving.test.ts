@@ -226,3 +226,37 @@ test('no vote is taken away while the remaining majority would need a voter that
   assert.match(error.message, /b must catch up first/);
   await cluster.drive(node.replicate(1, 'put', text('still')));
 });
+
+test('a node that has fallen silent does not count for the new majority, although it is connected (slow)', async () => {
+  for (const caller of ['a', 'b']) {
+    for (const silentMs of [0, electionMs / 2, 2 * electionMs]) {
+      await using cluster = await running();
+      const node = cluster.node(caller);
+      cluster.isolate(['c'], 'drop');
+      await cluster.run(silentMs);
+      const error = await cluster.driveFailure(node.setMembers({ b: 'removed' }));
+      assert.match(error.message, /were not changed: .* 2 must be reachable, but c is not/);
+      assert.equal(rosterOf(cluster), 'a b c');
+      await cluster.drive(node.replicate(1, 'put', 'x'));
+      // A change that does not need the silent node waits neither for it nor for a heartbeat.
+      await cluster.drive(node.setMembers({ c: 'learner' }, { timeoutMs: electionMs / 10 }));
+      assert.deepEqual(membersOf(cluster), ['ab/c', 'ab/c']);
+    }
+  }
+});
+
+test('a silent learner is promoted only if the others are a majority (slow)', async () => {
+  await using cluster = await running(4, 4);
+  const node = cluster.node('a');
+  await cluster.drive(node.setMembers({ d: 'learner' }));
+  await cluster.run(electionMs);
+  cluster.isolate(['c', 'd'], 'drop');
+  const error = await cluster.driveFailure(node.setMembers({ d: 'voter' }));
+  assert.match(error.message, /3 must be reachable, but c, d are not/);
+  // The call's own questions are lost, but nodes that are heard later count too.
+  const promotion = node.setMembers({ d: 'voter' });
+  await cluster.run(2 * electionMs);
+  cluster.network.heal();
+  await cluster.drive(promotion);
+  assert.deepEqual(membersOf(cluster), ['abcd/', 'abcd/']);
+});
