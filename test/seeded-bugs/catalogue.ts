@@ -499,7 +499,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'later-leader-inherits',
     says: 'A later leader of the source leads the new partition in the term of the split.',
     profile: 'ranges',
-    seed: 32,
+    seed: 78,
     places: [{ function: 'leadAfterSplit', change: { only: 'right', of: '&&' } }],
   },
   {

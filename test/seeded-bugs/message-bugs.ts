@@ -45,7 +45,7 @@ export const messageBugs: readonly SeededBug[] = [
     says: 'A caller that waits for its messages is answered before they have run.',
     profile: 'ranges',
     model: 'bank',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'settleWaits', change: { replace: '>', by: '!==' } }],
   },
   {
