@@ -16,11 +16,13 @@ import { assertIndexesWhole } from './upgrades/stored-indexes.ts';
 import { assertLeasesWhole } from './upgrades/stored-leases.ts';
 import { assertLibraryWhole } from './upgrades/stored-library.ts';
 import { assertLogsWhole } from './upgrades/stored-logs.ts';
+import { assertOwnStoresWhole } from './upgrades/stored-own-stores.ts';
 import { assertPostingsWhole } from './upgrades/stored-postings.ts';
 import { assertSalesWhole } from './upgrades/stored-sales.ts';
 import { assertFixedServersWhole, assertServersWhole } from './upgrades/stored-servers.ts';
 import { assertServicesWhole } from './upgrades/stored-services.ts';
 import { assertStandbysWhole } from './upgrades/stored-standbys.ts';
+import { assertTimersWhole } from './upgrades/stored-timers.ts';
 
 const fixtures = join(import.meta.dirname, '../fixtures/releases');
 
@@ -50,10 +52,15 @@ const checks: Readonly<Record<string, (t: TestContext, directory: string) => Pro
   '12e7dc8/log-rocksdb': assertIndexesWhole,
   '12e7dc8/log-segment': assertIndexesWhole,
   '12e7dc8/log-sqlite': assertIndexesWhole,
+  'ead77db/library-segment': assertTimersWhole,
+  'ead77db/library-sqlite': assertTimersWhole,
+  'ead77db/log-rocksdb': assertOwnStoresWhole,
+  'ead77db/log-segment': assertOwnStoresWhole,
+  'ead77db/log-sqlite': assertOwnStoresWhole,
 };
 
 /** The archives that every run of the tests opens: one of the first release, one of the last. */
-const quickNames = ['98b10a7/segment', '12e7dc8/log-segment'];
+const quickNames = ['98b10a7/segment', 'ead77db/log-segment'];
 
 test('every release has an archive, every archive a check, and the last release a quick one', () => {
   assert.deepEqual(
