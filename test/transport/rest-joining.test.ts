@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { createServer, type Http2Session } from 'node:http2';
+import { constants, createServer, type Http2Session, type ServerHttp2Stream } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
@@ -35,6 +35,7 @@ import {
   type NetworkTransportOptions,
   restTransport,
 } from '../../src/transport/rest.ts';
+import { until } from '../support/until.ts';
 
 const roundTripMs = 100;
 const { proposeResponse, appendEntries, propose, call, timeoutNow } = itemRoutes;
@@ -197,3 +198,41 @@ test('a batch has only paths of items, and at most 64 damaged items in all', () 
   for (const body of [batchOf(65, call), batchOf(1, batchRoute), batchOf(1, handshakeRoute)])
     assert.throws(() => decodeBatch(body), { code: 'MALFORMED_MESSAGE' });
 });
+
+for (const [what, isRefusal, answer] of [
+  ['status 404', true, (stream) => answerJson(stream, 404, '{}')],
+  ['a reset', true, (stream) => stream.close(constants.NGHTTP2_REFUSED_STREAM)],
+  ['status 502', false, (stream) => answerJson(stream, 502, '{}')],
+  ['a lost connection', false, (stream) => stream.session?.destroy()],
+] as [string, boolean, (stream: ServerHttp2Stream) => void][])
+  test(`batches ${isRefusal ? 'end' : 'go on'} after ${what} (slow)`, async (t) => {
+    let [batchCount, laterCount] = [0, 0];
+    let first: Http2Session | undefined;
+    const server = createServer().on('stream', (stream, { ':path': path }) => {
+      stream.on('error', () => {}).resume();
+      const accepted = { clusterId: 'contract', nodeId: 'b', incarnation: 1, protocolVersion: 1 };
+      if (path === handshakeRoute)
+        return answerJson(stream, 200, encodeAnswer({ accepted, takesBatches: true }));
+      first ??= stream.session;
+      if (stream.session !== first) laterCount += 1;
+      if (path === batchRoute && stream.session === first) return answer(stream);
+      if (path === batchRoute) batchCount += 1;
+      stream.respond({ ':status': 204 }, { endStream: true });
+    });
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    const make = () => restTransport({ seed: 1 });
+    const bench = transportBench({
+      make,
+      listen: '127.0.0.1:0',
+      clock: systemClock,
+      outboxBytesMax: 0,
+    });
+    t.after(() => bench.close().then(() => server.close()));
+    const { transport } = await bench.node({ nodeId: 'a' });
+    transport.setPeer('b', `127.0.0.1:${(server.address() as AddressInfo).port}`);
+    await until(() => {
+      transport.send('b', Lane.bulk, { timestamp: 1, items: [propose, call].map(sampleOf) });
+      return laterCount > 0;
+    });
+    assert.equal(batchCount === 0, isRefusal);
+  });
