@@ -164,9 +164,14 @@ test('consul: bad options are refused, and a refused token is not shown', () => 
   }
 });
 
-test('consul: of the checks of a host, only that of a dead agent hides a node (slow)', async () => {
+test('consul: of the checks of a host, only a dead agent and maintenance hide a node (slow)', async () => {
   await using consul = await startConsul();
-  const hosts = { b: { disk: 'warning' }, c: { disk: 'critical' }, d: { serfHealth: 'critical' } };
+  const hosts = {
+    b: { disk: 'warning' },
+    c: { disk: 'critical' },
+    d: { serfHealth: 'critical' },
+    e: { _node_maintenance: 'critical' },
+  };
   for (const [nodeId, checks] of Object.entries(hosts)) {
     consul.server.register('kommander-kommander', nodeId, { nodeId, endpoint: endpointOf(nodeId) });
     consul.server.hostChecks.set(nodeId, checks);

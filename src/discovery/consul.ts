@@ -187,11 +187,14 @@ function basicOf({ name, password }: RegistryUser): string {
 
 /**
  * Consul's own filter `passing` would also drop an instance for any check of its host, such as one
- * of the disk. Only `serfHealth` counts, because a dead agent never lets its TTL checks expire.
+ * of the disk. Only maintenance counts, and a dead agent, which never lets its TTL checks expire.
  */
+const hostChecks: readonly unknown[] = ['_node_maintenance', 'serfHealth'];
+
 function isAlive(instance: unknown): boolean {
   return listOf(fieldOf(instance, 'Checks')).every((check) => {
-    const isRelevant = fieldOf(check, 'ServiceID') || fieldOf(check, 'CheckID') === 'serfHealth';
+    const isRelevant =
+      fieldOf(check, 'ServiceID') || hostChecks.includes(fieldOf(check, 'CheckID'));
     return !isRelevant || fieldOf(check, 'Status') !== 'critical';
   });
 }
