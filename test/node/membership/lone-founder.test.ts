@@ -105,14 +105,17 @@ test('a node does not listen without security, among other first members, or on 
   await using three = nodeCluster();
   assert.equal(await hasListened(three, secured(three)), false);
   await using moving = nodeCluster({ nodes: 1 });
-  assert.equal(await hasListened(moving, { ...secured(moving), listen: 'a:0' }), false);
+  assert.equal(
+    await hasListened(moving, { ...secured(moving), listen: 'a:0', wal: memoryWal() }),
+    false,
+  );
 });
 
 for (const [name, founding] of Object.entries(foundings)) {
-  test(`a founder with ${name} does not listen if its log is in memory`, async () => {
+  test(`a founder with ${name} also listens if its log is in memory`, async () => {
     await using cluster = nodeCluster({ nodes: 1 });
     const options = { ...founding, ...secured(cluster), wal: memoryWal() };
-    assert.equal(await hasListened(cluster, options), false);
+    assert.equal(await hasListened(cluster, options), true);
   });
 
   test(`a founder with ${name} says why it waits, and warns of a long wait`, async () => {

@@ -29,7 +29,7 @@ export function formerClusterMs(
 /** Says that the node waits, and why. */
 export function logListening(observe: Observer, waitMs: number): void {
   const reason =
-    "this node is alone on a new directory, so it waits in case it has lost its disk and its former cluster calls; the wait follows from the transport's connectTimeoutMs and backoffMsMax";
+    "this node is alone with an empty log, so it waits in case it has lost its data and its former cluster calls; the wait follows from the transport's connectTimeoutMs and backoffMsMax";
   const level = waitMs > quietMsMax ? 'warn' : 'info';
   observe({ level, name: 'listening-for-former-cluster', fields: { waitMs, reason } });
 }
