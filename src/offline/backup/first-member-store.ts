@@ -19,10 +19,12 @@ import { invalidOption } from '../../base/errors.ts';
 import { indexEntries, type PartitionMap } from '../../cluster/partition-map.ts';
 import { encodeSystemState, genesisState } from '../../cluster/system-state.ts';
 import type { BackupState } from '../../node/shared/formats/backup.ts';
+import { checkpointOf } from '../../node/shared/formats/checkpoint.ts';
 import {
   type Gaps,
   gapEndAfter,
   movedEntry,
+  originalIndex,
   storedIndex,
   withGap,
 } from '../../node/shared/formats/gaps.ts';
@@ -33,6 +35,7 @@ import {
 } from '../../node/shared/formats/genesis-record.ts';
 import { encodeNumber, metaKeys } from '../../node/shared/formats/meta.ts';
 import {
+  decodePayload,
   encodePayload,
   OutgoingPayload,
   payloadType,
@@ -183,7 +186,7 @@ async function fillLogs(
         movedEntry(isNeeded(copy, entry) ? entry : emptyEntry(entry), entry.index + shift),
       );
       terms.set(copy, entries.at(-1)?.term ?? 0);
-      await write(target, copy, { entries });
+      await write(target, copy, { entries }, checkpointMeta(copy, content.entries));
     } else if (copy.state !== undefined) {
       await fillState(target, copy, copy.state, content.pieces ?? []);
     } else {
@@ -227,8 +230,23 @@ function restoreNotice(
  */
 function isNeeded({ state }: SourceCopy, entry: Entry): boolean {
   if (entry.kind === EntryKind.confChange) return false;
-  if (state === undefined || !hasPayload(entry) || !isSystemType(entry)) return true;
-  return payloadType(entry) !== systemTypes.checkpoint;
+  return state === undefined || !isCheckpoint(entry);
+}
+
+function isCheckpoint(entry: Entry): boolean {
+  return hasPayload(entry) && isSystemType(entry) && payloadType(entry) === systemTypes.checkpoint;
+}
+
+/**
+ * Notes the last of these entries at which a program without a state machine has made a checkpoint.
+ * The log's base cannot move there, because the session table is rebuilt from the earlier entries.
+ */
+function checkpointMeta(copy: SourceCopy, entries: readonly Entry[]): Map<string, Uint8Array> {
+  const isOfProgram = (entry: Entry): boolean =>
+    isCheckpoint(entry) && checkpointOf(decodePayload(entry).data).maker === 'program';
+  const last = decodeOrCorrupt(copy.file, () => entries.findLast(isOfProgram));
+  const key = metaKeys.restoredCheckpoint + copy.partitionId;
+  return new Map(last && [[key, encodeNumber(originalIndex(copy.gaps, last.index))]]);
 }
 
 /** Stores a copy's state as a snapshot, and begins the partition's log at that snapshot. */
@@ -276,7 +294,12 @@ function emptyEntry({ index, term }: Pick<Entry, 'index' | 'term'>): Entry {
 
 type Written = Partial<Pick<PartitionWrite, 'hardState' | 'base' | 'entries'>>;
 
-async function write({ wal }: Target, copy: SourceCopy, written: Written): Promise<void> {
+async function write(
+  { wal }: Target,
+  copy: SourceCopy,
+  written: Written,
+  meta = new Map<string, Uint8Array>(),
+): Promise<void> {
   const writes = [partitionWrite(copy.partitionId, written)];
-  await wal.write({ writes, meta: new Map(), sync: false });
+  await wal.write({ writes, meta, sync: false });
 }

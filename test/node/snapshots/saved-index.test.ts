@@ -468,3 +468,33 @@ test('a restore has all entries that the backup keeps, and tells where they begi
   const count = await restoreWithout(recordName(4));
   assert.ok(count > 0 && count < 60, `${count}`);
 });
+
+for (const kind of ['single', 'continuous'])
+  test(`without the option, a node from a ${kind} backup begins after the program's last checkpoint (slow)`, async (t) => {
+    const from = memoryStore();
+    await using cluster = logOnly({ ...settingsFor(from), trailingEntries: 1_000 });
+    const first = program();
+    await cluster.open('a', { listeners: first.listeners, checkpointEntries: 25 });
+    for (let count = 0; count < 6; count++) {
+      await write(cluster);
+      await (count < 2 ? checkpoint(cluster) : cluster.run(1_000));
+    }
+    await cluster.run(2_000);
+    const { directory } = await backedUp(t, cluster, 'a');
+    for (const hasOption of [false, true]) {
+      await using fresh = nodeCluster({ nodes: 1, machine: undefined });
+      const { disk, endpoint } = fresh.seat('a');
+      const member = { wal: disk.attach(systemClock), nodeId: 'a', members: { a: endpoint } };
+      await restoreBackup({ ...(kind === 'single' ? { directory } : { from }), ...member });
+      for (const isOptionKept of [hasOption, false]) {
+        const { options, listeners, state } = program();
+        const node = await fresh.restart('a', isOptionKept ? options : { listeners });
+        await fresh.drive(node.read(1));
+        assert.deepEqual(state, first.state.slice(hasOption ? 0 : 20));
+        const feed = node.entries(1, { fromIndex: 1 })[Symbol.asyncIterator]();
+        assert.partialDeepStrictEqual((await fresh.drive(feed.next())).value, {
+          index: first.state[0],
+        });
+      }
+    }
+  });

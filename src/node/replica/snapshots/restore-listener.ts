@@ -7,9 +7,16 @@
 
 import type { Entry } from '../../../raft/types.ts';
 import type { CheckpointLimits } from '../../shared/index.ts';
-import { checkpointOf, decodePayload, usualCheckpoint } from '../../shared/index.ts';
+import {
+  checkpointOf,
+  decodeNumber,
+  decodePayload,
+  metaKeys,
+  usualCheckpoint,
+} from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
+import { noteMachineAt } from '../units/queue.ts';
 
 /** Whether the log since the last checkpoint has reached one of the limits. */
 export function hasReached({ checkpoints }: Partition, limits: CheckpointLimits): boolean {
@@ -19,11 +26,24 @@ export function hasReached({ checkpoints }: Partition, limits: CheckpointLimits)
   );
 }
 
-/** Called at the start, if an earlier one had the option `savedIndex`. */
-export function keepUnsavedEntries({ settings, partitions }: Replicas): void {
+/**
+ * Decides at the start what the checkpoints above the base mean without the option `savedIndex`. If
+ * an earlier start had it, they say nothing about the saved state. Otherwise the program has saved
+ * all up to its last checkpoint in a restored log, which may begin long before that.
+ * @throws WAL_CORRUPT
+ */
+export function loadCheckpoints(
+  { settings, partitions }: Replicas,
+  meta: ReadonlyMap<string, Uint8Array>,
+): void {
   if (settings.savedIndex !== undefined) return;
-  for (const { machine, retention, raft } of partitions.values())
-    if (machine === undefined) retention.limitedThroughIndex = raft.log.lastIndex;
+  for (const partition of partitions.values()) {
+    const { id, machine, retention, raft, applyState } = partition;
+    if (machine !== undefined) continue;
+    const index = decodeNumber(meta.get(metaKeys.restoredCheckpoint + id));
+    if (meta.has(metaKeys.savedIndex)) retention.limitedThroughIndex = raft.log.lastIndex;
+    else if (index > applyState.machineIndex) noteMachineAt(partition, index);
+  }
 }
 
 /** Whether a listener keeps this replica from making an automatic checkpoint now. */

@@ -53,6 +53,8 @@ export const metaKeys = {
   missedEntries: 'missed-entries-',
   /** With a partition's id after it: the first entry that the saved state may lack, or 0. */
   untakenEntry: 'untaken-entry-',
+  /** With a partition's id after it: the program's last checkpoint in its restored log. */
+  restoredCheckpoint: 'restored-checkpoint-',
   /** The sets of machines that the cluster has run (`replica/images.ts`). */
   images: 'images',
   /** How old the entries of the session tables are (`sessions/ages.ts`). */
