@@ -17,8 +17,13 @@ const many = <Item>(length: number, make: (at: number) => Item): Item[] =>
   Array.from({ length }, (_, at) => make(at));
 const listOf = (item: string, bytes: number): string =>
   `[${`${item},`.repeat(bytes / (item.length + 1))}${item}]`;
-const ofLists = ['valibot', 'valibotAsync', 'valibotUnion', 'zod', 'zodAsync', 'zod3', 'arktype'];
-const stopsEarly = ['valibot', 'valibotUnion'];
+/** These are stopped before it is known whether the input is wrong. */
+const undecided = ['valibotAsync', 'zodCaught'];
+const ofLists = [
+  ...undecided,
+  ...['valibot', 'valibotUnion', 'valibotLazy', 'zod', 'zodAsync', 'zodLate', 'zod3', 'zod3Async', 'zod3Lazy'],
+  ...['arktype', 'arktype2', 'arktypePiped'],
+];
 
 /** An input of about `count` items for each command. */
 function inputsOf(count: number, item: () => object): [name: string, input: unknown][] {
@@ -101,13 +106,18 @@ test('a server with a heap of 128 MiB', async (t) => {
     for (const [name, input] of inputsOf(300_000, () => ({})))
       assert.match(
         await call(name, input),
-        stopsEarly.includes(name) ? /^400 .*Invalid/ : /^400 .*too much of the node's heap/,
-        name,
+        undecided.includes(name) ? /^429 .*"retryable":true/ : /^400 .*(Invalid|Required|must be)/,
       );
-    for (const name of ['dates', 'zod', 'zodPiped', 'zod3'])
+    for (const name of ['zod', 'zodPiped', 'zod3', 'dates'])
       assert.match(await send(`/v1/services/shop/${name}`, listOf('0', 1e6)), /^400/, name);
     const ofOperator = { service: 'shop', name: 'valibot', input: listOf('{}', 1e6) };
     assert.match(await send('/v1/call', JSON.stringify(ofOperator)), /^400/);
+  });
+
+  await t.test('refuses wrong lists that are near the limit', async () => {
+    for (const name of ofLists.filter((each) => each !== 'zodCaught'))
+      for (const count of [2_000, 5_000, 12_000])
+        assert.match(await call(name, many(count, () => ({}))), /^4/, name);
   });
 
   await t.test('refuses a batch of narrow wrong inputs', async () => {

@@ -4,7 +4,6 @@
 // Zod and Valibot report say which type was expected, and where.
 
 import { isKommanderError } from '../../base/errors.ts';
-import type { AuthorizedCall } from './access.ts';
 
 type Container = Record<PropertyKey, unknown>;
 
@@ -15,24 +14,32 @@ interface Issue {
 
 /**
  * Validates and authorizes an input with `authorize`. If validation fails on strings that stand for
- * dates or bigints, it converts them and tries once more. @throws as `authorize`
+ * dates or bigints, it converts them and tries once more.
+ *
+ * @param decode makes a new input each time, because a schema may change it in place
+ * @throws as `authorize`
  */
-export async function authorizeJsonInput(
-  given: unknown,
+export async function authorizeJsonInput<AuthorizedCall>(
+  decode: () => unknown,
   authorize: (given: unknown) => AuthorizedCall | Promise<AuthorizedCall>,
 ): Promise<AuthorizedCall> {
   try {
-    return await authorize(given);
+    return await authorize(decode());
   } catch (error) {
     if (!isKommanderError(error, 'INVALID_ARGUMENT')) throw error;
     const { issues = [] } = Object(error.cause) as { readonly issues?: readonly Issue[] };
-    const root = { given };
+    if (issues.length === 0) throw error;
+    const root = { given: decode() };
     if (issues.filter((issue) => tryConvert(root, issue)).length === 0) throw error;
     return await authorize(root.given);
   }
 }
 
-function tryConvert(root: Container, { expected, path = [] }: Issue): boolean {
+export function isConvertible(given: unknown, issue: Issue): boolean {
+  return tryConvert({ given }, issue, () => true);
+}
+
+function tryConvert(root: Container, { expected, path = [] }: Issue, set = Reflect.set): boolean {
   let container = root;
   let key: PropertyKey = 'given';
   for (const step of path) {
@@ -42,7 +49,7 @@ function tryConvert(root: Container, { expected, path = [] }: Issue): boolean {
   }
   const text = container[key];
   const value = typeof text === 'string' ? converted(text, expected) : undefined;
-  return value !== undefined && Reflect.set(container, key, value);
+  return value !== undefined && set(container, key, value);
 }
 
 /** The length is bounded, because converting digits takes more than linear time. */

@@ -267,7 +267,9 @@ async function authorizeSubscription(
   await eventSender.check(caller);
   // With a `name`, the subscription begins with that query's answer (an item with `state`), and
   // events follow it. The caller must then be allowed the query too.
-  const rawInput = decodeInput(source.input ?? '');
+  // The subscription runs the schema again, which may have changed its input in place.
+  const decoded = (): unknown => decodeInput(source.input ?? '');
+  const rawInput = decoded();
   const initialQuery =
     name === undefined ? undefined : await authorizeQuery(service, caller, { name, rawInput });
   const stateSender: Sender = {
@@ -280,7 +282,7 @@ async function authorizeSubscription(
   const from =
     name === undefined
       ? (source.from ?? 'first')
-      : { query: name, input: rawInput, caller: caller.id };
+      : { query: name, input: decoded(), caller: caller.id };
   // The cursor, from which a client resumes, also advances over records that the client is not
   // sent. So once the subscription has begun, each keep-alive sends the cursor if it has changed.
   let sentCursor: string | undefined;
@@ -336,7 +338,7 @@ export async function livePlainly(state: ServedStreams, context: HttpContext): P
   const name = percentDecoded(further[0] ?? '') ?? '';
   const { input = '' } = parseQuery(query, ['input']);
   const authorized = await authorizeJsonInput(
-    parseJsonInput(Buffer.from(input), 'input'),
+    () => parseJsonInput(Buffer.from(input), 'input'),
     (rawInput) => authorizeQuery(service, caller, { name, rawInput, keepsIssues: true }),
   );
   if (context.method === 'HEAD') return { status: 200, body: '' };

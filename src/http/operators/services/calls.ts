@@ -12,6 +12,9 @@ import {
 import { shownJson } from '../../../base/shown-json.ts';
 import { callBytesMax } from '../../../client/protocol/services.ts';
 import type { HttpAnswer } from '../../../net/index.ts';
+import { commandCaller } from '../../../node/api/services/calls/commands.ts';
+import { countedQuery } from '../../../node/api/services/calls/queries.ts';
+import { methodsOf } from '../../../node/api/services/calls/service-access.ts';
 import { isKey, keyLengthMax } from '../../../services/service/formats.ts';
 import { valueCall } from '../../../services/service/state-values.ts';
 import { storageOf } from '../../../services/service/store.ts';
@@ -19,7 +22,7 @@ import type { HttpContext, Served } from '../../group.ts';
 import { idempotentWriteOptions } from '../../idempotency.ts';
 import { answerText } from '../../services/admitted-call.ts';
 import { parseJsonInput, plainJson } from '../../services/plain.ts';
-import { isWide, parsedWithinBudget } from '../../services/validation-budget.ts';
+import { parsedWithinBudget } from '../../services/validation-budget.ts';
 import { optionsOf, someNumber, someText } from '../options.ts';
 import { runOperatorQuery, serviceFor } from './lookup.ts';
 
@@ -29,8 +32,6 @@ export interface CallJson {
   readonly refusal?: string;
   readonly details?: unknown;
 }
-
-type Handle = Readonly<Record<string, (given: unknown, options: object) => Promise<unknown>>>;
 
 const fields = {
   service: someText,
@@ -43,9 +44,11 @@ const fields = {
 export async function callOperation(served: Served, context: HttpContext): Promise<HttpAnswer> {
   const request = await optionsOf(context, fields, callBytesMax);
   const { service, name = '', input = '', signal } = request;
-  const { machine, versions } = serviceFor(served, service);
-  const { commands, queries } = versions.newest;
-  if (!commands.has(name) && !queries.has(name)) {
+  const access = serviceFor(served, service);
+  const { commands, queries } = access.versions.newest;
+  const methods = methodsOf(access, queries.has(name) ? 'queries' : 'commands');
+  const found = methods.find((each) => each.name === name);
+  if (found === undefined) {
     const [commandNames, queryNames] = [commands, queries].map(
       (all) => [...all.keys()].join(', ') || 'none',
     );
@@ -55,13 +58,10 @@ export async function callOperation(served: Served, context: HttpContext): Promi
       `${problem}; the commands of "${service}" are ${commandNames}, and its queries ${queryNames}`,
     );
   }
-  const call = (served.node.service(machine as never) as Handle)[name] as Handle[string];
+  const method = { ...found, parse: parsedWithinBudget };
   const given = parseJsonInput(utf8Bytes(input));
-  const operation = commands.get(name) ?? queries.get(name);
-  // The handle runs the schema without a bound, as for the application's own calls.
-  if (operation !== undefined && isWide(given)) await parsedWithinBudget(operation, given);
-  if (queries.has(name)) return answerOf({ result: await call(given, { signal }) });
-  const json = await call(given, idempotentWriteOptions(request, served)).then(
+  if (queries.has(name)) return answerOf({ result: await countedQuery(method, given, { signal }) });
+  const json = await commandCaller(method)(given, idempotentWriteOptions(request, served)).then(
     (result): CallJson => ({ result }),
     (error: unknown): CallJson => {
       if (!isKommanderError(error, 'COMMAND_REFUSED')) throw error;

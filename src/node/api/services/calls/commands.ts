@@ -48,7 +48,7 @@ export function commandCaller(
       const options: CallOptions =
         callOptions === undefined ? noOptions : checkedOptions(callOptions);
       const callerMethod = options.caller === undefined ? method : asCaller(method, options.caller);
-      const parsing = parsedInput(method.operation, rawInput);
+      const parsing = (method.parse ?? parsedInput)(method.operation, rawInput);
       if (isThenable(parsing))
         return applyHandler(
           resultHandler,

@@ -121,7 +121,7 @@ function startQuery(
 ): void {
   const { access, operation } = method;
   const options = access.hasStorage ? withQueryTimeLimit(readOptions) : checkedOptions(readOptions);
-  const parsing = checked ?? parsedInput(operation, rawInput);
+  const parsing = checked ?? (method.parse ?? parsedInput)(operation, rawInput);
   if (isThenable(parsing)) return reply.follow(readOnceParsed(method, rawInput, parsing, options));
   const input = parsing.value;
   const key = validKey(operation, input);

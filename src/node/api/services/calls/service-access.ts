@@ -68,6 +68,8 @@ export interface Method {
   readonly caller?: string;
   /** The query runs without `context.caller`, so that several callers can share its answer. */
   readonly hidesCaller?: true;
+  /** Replaces `parsedInput`, for an input that comes from outside. */
+  readonly parse?: typeof parsedInput;
   /** Checks a command again if its schema has generated a new key (`drawn-keys.ts`). */
   readonly checkDraw?: (draw: Draw) => Promise<void> | undefined;
 }
