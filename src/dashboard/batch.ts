@@ -22,7 +22,8 @@ export interface BatchResult<Item> {
 }
 
 export interface Batch<Item> {
-  readonly groups: AsyncIterable<readonly Item[]> | Iterable<readonly Item[]>;
+  /** A number stands for items to which the node has applied the action in one step. */
+  readonly groups: AsyncIterable<readonly Item[] | number> | Iterable<readonly Item[]>;
   /** @returns whether it has changed anything */
   readonly apply: (item: Item) => Promise<boolean>;
   /**
@@ -40,11 +41,19 @@ const perItemErrorCodes: readonly unknown[] = [
   'CURSOR_GONE',
 ];
 
+const stoppedByUser = 'you have stopped it';
+
 /** Never rejects. */
 export async function runBatch<Item>(batch: Batch<Item>): Promise<BatchResult<Item>> {
   const result: BatchResult<Item> = { doneCount: 0, unchanged: [], refused: [], indeterminate: [] };
   try {
     for await (const group of batch.groups) {
+      if (typeof group === 'number') {
+        result.doneCount += group;
+        batch.onProgress(result);
+        if (batch.signal.aborted) return { ...result, stopReason: stoppedByUser };
+        continue;
+      }
       const remainingItems = group.values();
       await Promise.all(
         Array.from({ length: batchConcurrency }, () => runWorker(batch, remainingItems, result)),
@@ -63,7 +72,7 @@ async function runWorker<Item>(
   result: BatchResult<Item>,
 ): Promise<void> {
   for (const item of remainingItems) {
-    if (signal.aborted) result.stopReason ??= 'you have stopped it';
+    if (signal.aborted) result.stopReason ??= stoppedByUser;
     if (result.stopReason !== undefined) return;
     try {
       if (await apply(item)) result.doneCount += 1;

@@ -27,6 +27,8 @@ export interface Verb<Item> {
   readonly suits: (item: Item) => boolean;
   /** @returns whether it has changed anything @throws Refusal */
   readonly apply: (item: Item, signal: AbortSignal) => Promise<boolean>;
+  /** Replaces the groups of a whole list. */
+  readonly allGroups?: () => Batch<Item>['groups'];
 }
 
 /** All items of a list, also those beyond its page. */
@@ -61,7 +63,7 @@ export function actionOnAll<Item>(kind: Kind<Item>, verb: Verb<Item>, all: AllIt
     buttonLabel: `${verb.name} all`,
     ...(verb.isFinal && { confirmationText: verb.name.toLowerCase() }),
     count,
-    groups,
+    groups: verb.allGroups ?? groups,
   });
 }
 

@@ -202,6 +202,7 @@ function serviceText(step: LeaderStep): string {
   if (bytes !== undefined)
     return `fire the timers that are due, and ${bytes > 0 ? `limit a statement to ${bytes} bytes` : 'lift the limit for statements'}`;
   if (step.kind === 'fire' || step.kind === 'fireExcept') return 'fire the timers that are due';
+  if (step.kind === 'orderFailedTimers') return 'keep failed timers in order from now on';
   if (step.kind === 'keepFailedTimers') return 'keep failed timers from now on';
   if (step.kind === 'journal') return `run version ${step.version}, with an upgraded journal`;
   return `${step.kind === 'begin' ? 'begin with' : 'switch to'} version ${step.version}`;

@@ -23,6 +23,8 @@ export interface Agenda {
   readonly _statementBytesMax?: number;
   /** Only a service of the application reports this: whether it keeps the timers that throw. */
   readonly _keepsFailedTimers?: boolean;
+  /** Likewise, whether they keep their order. `wanted`: not yet, and some have failed. */
+  readonly _ordersFailedTimers?: boolean | 'wanted';
   /** The versions that this node has the code of, both inclusive. */
   readonly oldestVersion: number;
   readonly newestVersion: number;
@@ -103,8 +105,14 @@ export type LeaderStep =
   | { readonly kind: 'journal'; readonly version: number }
   /** From now on, a timer that throws is kept. A release of generation 11 stops at this step. */
   | { readonly kind: 'keepFailedTimers' }
+  /** The same, and it keeps its time. A release of generation 12 stops at this step. */
+  | { readonly kind: 'orderFailedTimers' }
   /** A `fire` becomes this when some of its timers are skipped. See also `statementLimitStep`. */
   | { readonly kind: 'fireExcept'; readonly timers: readonly number[] };
+
+/** The steps that change what happens to a timer that throws. Each includes the one before. */
+const keepingKinds = ['keepFailedTimers', 'orderFailedTimers'] as const;
+export type KeepingKind = (typeof keepingKinds)[number];
 
 /** The most `codeIds` that an agenda has. */
 export const codeIdsMax = 16;
@@ -117,17 +125,19 @@ export const timersSkippedMax = 256;
  * limit. The bytes are written as the number of a timer that no entry has. So an earlier release
  * takes the step for a plain `fire`, and a downgrade stays possible.
  */
-export function statementLimitStep(bytes: number, isKeeping = false): LeaderStep {
-  const timers = [timersSkippedMax + bytes, ...(isKeeping ? [timersSkippedMax] : [])];
+export function statementLimitStep(bytes: number, keeping?: KeepingKind): LeaderStep {
+  const mark = keeping === undefined ? [] : [timersSkippedMax + keepingKinds.indexOf(keeping)];
+  const timers = [timersSkippedMax + bytes, ...mark];
   return { kind: 'fireExcept', timers };
 }
 
 /**
- * Whether a step of a limit also counts as `keepFailedTimers` if it fires a timer. A new leader
+ * The step as which the step of a limit also counts if it fires a timer. A new leader
  * appends the limit before it knows whether one is due.
  */
-export function beginsKeeping(step: LeaderStep): boolean {
-  return step.kind === 'fireExcept' && step.timers[1] === timersSkippedMax;
+export function keepingIn(step: LeaderStep): KeepingKind | undefined {
+  const [, mark = 0] = step.kind === 'fireExcept' ? step.timers : [];
+  return keepingKinds[mark - timersSkippedMax];
 }
 
 /** The reverse of `statementLimitStep`; undefined for any other step. */
@@ -148,6 +158,7 @@ export const serviceStepCodec: Codec<LeaderStep> = versioned(
     journal: { version: whole },
     fireExcept: { timers: list(whole, timersSkippedMax) },
     keepFailedTimers: {},
+    orderFailedTimers: {},
   }),
 );
 
@@ -160,6 +171,6 @@ export function serviceStepOf(entry: {
 }): ServiceStep | undefined {
   if (entry.type !== serviceStepType) return undefined;
   const step = decode(serviceStepCodec, entry.data);
-  if (step.kind === 'fireExcept' || step.kind === 'keepFailedTimers') return { kind: 'fire' };
+  if (!('version' in step)) return { kind: 'fire' };
   return step.kind === 'journal' ? { ...step, kind: 'begin' } : step;
 }

@@ -14,14 +14,15 @@ import { UntypedKommanderError } from '../base/errors.ts';
 import { platformName } from '../ports/runtime.ts';
 import type { LogIndex, Term } from '../raft/types.ts';
 import { jsonIn } from '../services/data/json-codec.ts';
-import { checkedHeader, firstHeader, type Header } from '../services/service/header.ts';
+import { FailureIndex } from '../services/service/failure-index.ts';
 import {
-  type FailedTally,
-  neverMs,
-  type Timer,
-  type TimerTable,
-  tallyFailed,
-} from '../services/service/store.ts';
+  checkedHeader,
+  firstHeader,
+  formatMax,
+  formatOf,
+  type Header,
+} from '../services/service/header.ts';
+import { neverMs, type Timer, type TimerTable } from '../services/service/store.ts';
 import { computedIndexes, rebuildIndex, sqliteVersion, usesCLibrary } from './computed-indexes.ts';
 import type { Connection } from './connection.ts';
 import { SqliteJournal } from './journal-table.ts';
@@ -66,9 +67,6 @@ interface UnsavedResult {
   readonly bytes: Uint8Array | (() => Uint8Array);
 }
 
-const format = 1;
-/** The format once failed timers are kept. Earlier releases would drop them, and refuse it. */
-const formatMax = 2;
 /** Beyond this, the oldest results are dropped although a restart may ask for them. */
 export const resultLimits = { bytesMax: 67_108_864 };
 const resultsCodec = list(record<StoredResult>({ index: whole, bytes: block }), 2 ** 31);
@@ -108,7 +106,7 @@ export function summaryText(summary: Summary): string {
   const writer = { sqlite: sqliteVersion, platform: platformName(), index: summary.index };
   return JSON.stringify({
     ...summary,
-    format: summary.header.keepsFailedTimers ? formatMax : format,
+    format: formatOf(summary.header),
     writer,
   });
 }
@@ -131,7 +129,7 @@ export class OwnTables {
   /** Kept up to date once somebody has asked, because SQLite reads all rows to count them. */
   #timerCount: number | undefined;
   /** Likewise. */
-  #failedTally: FailedTally | undefined;
+  #failures: FailureIndex | undefined;
 
   /**
    * Creates the tables in an empty database. In one that another SQLite may have written, it builds
@@ -178,7 +176,7 @@ export class OwnTables {
     Object.assign(this.summary, stored, { logId, sums, statementLimit: stored.statementLimit });
     this.#forgetResults();
     this.journal.forgetTally();
-    this.#failedTally = undefined;
+    this.#failures = undefined;
     this.#timerCount = undefined;
     this.#firstTimer = undefined;
   }
@@ -194,7 +192,7 @@ export class OwnTables {
   /** Called after a split or merge has added or removed rows of `keyedTables`. */
   recount(): void {
     this.journal.recount();
-    this.#failedTally = undefined;
+    this.#failures = undefined;
     this.#timerCount = undefined;
     this.#firstTimer = undefined;
   }
@@ -205,7 +203,8 @@ export class OwnTables {
     const dueMs = `min(due_ms + ${delayMs}, ${Number.MAX_SAFE_INTEGER})`;
     this.#connection.raw.exec(
       `UPDATE ${database}._kommander_timers
-        SET due_ms = ${dueMs}, json = json_set(json, '$.dueMs', ${dueMs})`,
+        SET due_ms = ${dueMs}, json = json_replace(json, '$.dueMs', ${dueMs},
+          '$.failure.dueMs', (json ->> '$.failure.dueMs') + ${delayMs})`,
     );
   }
 
@@ -279,28 +278,27 @@ export class OwnTables {
 
   #timerTable(): TimerTable {
     const connection = this.#connection;
-    const timersWhere = (condition: string, ...values: (string | null)[]): Timer[] =>
-      connection
-        .prepareInternal(`SELECT json FROM _kommander_timers WHERE ${condition}`)
-        .all(...values)
-        .map((row) => JSON.parse(row.json as string) as Timer);
-    const get: TimerTable['get'] = (key, id) => timersWhere('key = ? AND id = ?', key, id)[0];
-    const failureId = "json ->> '$.failure.id'";
-    const failed: TimerTable['failed'] = (id) =>
-      timersWhere(`due_ms = ${neverMs} AND ${failureId} = coalesce(?, ${failureId})`, id ?? null);
+    const get: TimerTable['get'] = (key, id) => {
+      const sql = 'SELECT json FROM _kommander_timers WHERE key = ? AND id = ?';
+      const row = connection.prepareInternal(sql).get(key, id);
+      return row && (JSON.parse(row.json as string) as Timer);
+    };
     return {
       get,
-      failed,
-      failedTally: () => {
-        if (this.#failedTally !== undefined) return this.#failedTally;
-        const tally = { count: 0, bytes: 0 };
-        for (const timer of failed()) tallyFailed(tally, timer, 1);
-        this.#failedTally = tally;
-        return tally;
+      failures: () => {
+        if (this.#failures !== undefined) return this.#failures;
+        const failures = new FailureIndex();
+        // The node still asks for the agenda of a replica that has stopped.
+        if (connection.failure !== undefined) return failures;
+        const sql = `SELECT json FROM _kommander_timers WHERE due_ms = ${neverMs}`;
+        for (const row of connection.prepareInternal(sql).all())
+          failures.add(JSON.parse(row.json as string) as Timer);
+        this.#failures = failures;
+        return failures;
       },
       set: (timer) => {
-        if (this.#failedTally?.count) tallyFailed(this.#failedTally, get(timer.key, timer.id), -1);
-        if (this.#failedTally) tallyFailed(this.#failedTally, timer, 1);
+        if (this.#failures?.count) this.#failures.delete(get(timer.key, timer.id));
+        this.#failures?.add(timer);
         this.#firstTimer = undefined;
         const known = connection.prepareInternal(
           'SELECT 1 FROM _kommander_timers WHERE key = ? AND id = ?',
@@ -310,7 +308,7 @@ export class OwnTables {
         connection.prepareInternal(ownStatements.setTimer).run(...timerRow(timer));
       },
       delete: (key, id) => {
-        if (this.#failedTally?.count) tallyFailed(this.#failedTally, get(key, id), -1);
+        if (this.#failures?.count) this.#failures.delete(get(key, id));
         this.#firstTimer = undefined;
         const { changes } = connection.prepareInternal(ownStatements.deleteTimer).run(key, id);
         if (this.#timerCount !== undefined) this.#timerCount -= Number(changes);
@@ -383,7 +381,7 @@ function storedSummary(connection: Connection): Summary {
 
 function firstSummary(logId: string): Summary {
   const counts = { journalBytes: 0, resultBytes: 0, forgottenIndex: 0 };
-  return { format, logId, index: 0, header: firstHeader(), sums: [], ...counts };
+  return { format: 1, logId, index: 0, header: firstHeader(), sums: [], ...counts };
 }
 
 function keyedTable(name: string, columns: readonly string[]): Table {

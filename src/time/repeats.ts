@@ -14,7 +14,7 @@ const quietMsDefault = 10_000;
 /** The highest number of kinds; further ones count as one kind. */
 export const kindsMax = 256;
 const otherKinds = 'others';
-/** Its source leaves out repeats, and the rest may be the only trace of a timer. */
+/** Its source has a limit, and the rest may be the only trace of a timer. */
 const unlimitedName = 'timer-failed';
 /** Fields that name the subject of an event. */
 const subjectFields = ['peer', 'from', 'address', 'partitionId'] as const;

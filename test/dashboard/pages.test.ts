@@ -308,6 +308,21 @@ suite('the pages of the dashboard', { skip: skipWithoutBrowser, timeout: 600_000
     await shows(page, 'stock has no failed messages.');
   });
 
+  test('failed timers show their errors beside a long key, and are retried in one step', async () => {
+    const { plan, open } = node.service(machines.stock);
+    await plan('a-long-key-'.repeat(9));
+    await visit(['services', 'stock', 'messages']);
+    await shows(table('Messages'), 'the warehouse is closed');
+    const box = await table('Messages').locator('summary').first().boundingBox();
+    assert.ok((box?.width ?? 0) > 150);
+    await check('timers');
+    await open();
+    const answer = page.waitForResponse(/retry-timers/);
+    await act('Retry all', 'Retry all', '3 messages were retried.');
+    assert.match(await (await answer).text(), /"count":3/);
+    await shows(page, 'stock has no failed messages.');
+  });
+
   test('jobs are retried by selection or all at once, and a queue is paused and drained', async () => {
     await shop.mails.push(['later'], { delayMs: 3_600_000, uniqueId: oddId });
     await shop.recipes.schedule('report', '0 6 1 1 *', () => {}).status();

@@ -19,6 +19,13 @@ const stock = defineMachine({
     open(state) {
       state.isOpen = true;
     },
+    plan: command({ key: (key: string) => key }, (state, key, { setTimer }) => {
+      state.isOpen = false;
+      for (const id of 'abc') setTimer(key + id, { afterMs: 0 }, 'restock', key);
+    }),
+    restock: command({ key: (key: string) => key }, ({ isOpen }) => {
+      if (!isOpen) throw new Error('the warehouse is closed');
+    }),
     reserve: (state, item: string, { refuse }) =>
       state.isOpen ? state.reserved.push(item) : refuse('CLOSED'),
   },

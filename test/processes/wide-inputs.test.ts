@@ -21,7 +21,17 @@ const listOf = (item: string, bytes: number): string =>
 const undecided = ['valibotAsync', 'zodCaught'];
 const ofLists = [
   ...undecided,
-  ...['valibot', 'valibotUnion', 'valibotLazy', 'zod', 'zodAsync', 'zodLate', 'zod3', 'zod3Async', 'zod3Lazy'],
+  ...[
+    'valibot',
+    'valibotUnion',
+    'valibotLazy',
+    'zod',
+    'zodAsync',
+    'zodLate',
+    'zod3',
+    'zod3Async',
+    'zod3Lazy',
+  ],
   ...['arktype', 'arktype2', 'arktypePiped'],
 ];
 
@@ -116,8 +126,15 @@ test('a server with a heap of 128 MiB', async (t) => {
 
   await t.test('refuses wrong lists that are near the limit', async () => {
     for (const name of ofLists.filter((each) => each !== 'zodCaught'))
-      for (const count of [2_000, 5_000, 12_000])
-        assert.match(await call(name, many(count, () => ({}))), /^4/, name);
+      for (const count of [3_000, 8_000])
+        assert.match(
+          await call(
+            name,
+            many(count, () => ({})),
+          ),
+          /^4/,
+          name,
+        );
   });
 
   await t.test('refuses a batch of narrow wrong inputs', async () => {

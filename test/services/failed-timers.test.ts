@@ -12,7 +12,7 @@ import {
   statementLimitStep,
 } from '../../src/ports/service-steps.ts';
 import type { ProposalInput, StateMachine } from '../../src/ports/state-machine.ts';
-import { timerLogLimits } from '../../src/services/service/failed-timers.ts';
+import { retriedCountMax, timerLogLimits } from '../../src/services/service/failed-timers.ts';
 import { callType, encodeCall, encodeRequest } from '../../src/services/service/formats.ts';
 import type { JournalRecord } from '../../src/services/service/store.ts';
 import { dataCodec } from '../../src/services/table/data-codec.ts';
@@ -21,6 +21,7 @@ import { timestampAt } from '../../src/time/timestamp.ts';
 import { opened } from '../support/backups.ts';
 import { withoutWideWindows } from '../support/earlier-version.ts';
 import { nodeCluster } from '../support/node-cluster.ts';
+import { retryAllTimers } from '../support/timer-retries.ts';
 
 const sweeper = defineMachine({
   initial: () => ({}),
@@ -190,7 +191,7 @@ test('the steps of earlier releases keep no timer, but the first limit of a new 
   for (const [step, count] of [
     [{ kind: 'fire' }, 0],
     [statementLimitStep(9), 0],
-    [statementLimitStep(9, true), 1],
+    [statementLimitStep(9, 'keepFailedTimers'), 1],
   ] as const) {
     log.call('set', 'a');
     log.step(step);
@@ -201,7 +202,7 @@ test('the steps of earlier releases keep no timer, but the first limit of a new 
 test('a late retry or removal leaves a timer alone that was set again', async () => {
   const log = logOf(ringer());
   log.call('set', 'a');
-  log.step(statementLimitStep(9, true));
+  log.step(statementLimitStep(9, 'keepFailedTimers'));
   const failureId = (await log.listed())[0]?.id;
   const step = { kind: 'settleTimer', name: '_messages', key: '', timer: 'a', failureId };
   log.call('set', 'a');
@@ -218,8 +219,110 @@ test('a failed timer that gets a key replaces no pending timer of that key', asy
     defineMachine({ initial: () => ({}), version: 2, previous: ringer, commands })(),
   );
   log.call('set', 'a');
-  log.step(statementLimitStep(9, true));
+  log.step(statementLimitStep(9, 'keepFailedTimers'));
   log.call('setOfKey', 'a', 'k');
   log.step({ kind: 'switch', version: 2 });
   assert.equal(await log.isDue(), true);
 });
+
+test('one entry retries many timers only once no earlier release can apply it, and within its bound', async () => {
+  for (const [kind, count, isRetried] of [
+    ['keepFailedTimers', 1, false],
+    ['orderFailedTimers', retriedCountMax, true],
+    ['orderFailedTimers', retriedCountMax + 1, false],
+  ] as const) {
+    const log = logOf(ringer());
+    log.call('set', 'a');
+    log.step(statementLimitStep(9, kind));
+    const failureIds = Array(count).fill((await log.listed())[0]?.id);
+    log.call('_consumer', { kind: 'retryTimers', name: '_messages', failureIds });
+    assert.equal(await log.isDue(), isRetried);
+  }
+});
+
+test('the log names many dropped timers, and counts the others (slow)', async () => {
+  await using cluster = await opened({
+    nodes: 1,
+    settings: { stateMachine: sweeper, holdGeneration: 11 },
+  });
+  for (let round = 0; round < 3; round++) {
+    await cluster.drive(cluster.node('a').service(sweeper).plan(Array(500).fill('bug')));
+    await cluster.run(100);
+  }
+  await cluster.run(timerLogLimits.summaryMs);
+  const events = cluster.seat('a').observed.filter(({ name }) => name === 'timer-failed');
+  assert.equal(events.length, timerLogLimits.droppedMax + 1);
+  assert.equal(events.at(-1)?.fields.unreportedCount, 1_500 - events.length);
+});
+
+/** The names of a key's timers are in another order than their times. */
+function club(isInSqlite: boolean) {
+  const world = { isBroken: true, rung: {} as Record<string, number[]> };
+  const byKey = { key: ([key]: [string, number]) => key };
+  const initial: () => object = isInSqlite
+    ? sqlite({ schema: 'CREATE TABLE t (key TEXT NOT NULL)', keys: { t: 'key' } })
+    : () => new Map();
+  const machine = defineMachine({
+    initial,
+    ...(!isInSqlite && { keyed: true as const }),
+    commands: {
+      plan: command(byKey, (_: object, [key, count], { setTimer }: CommandContext) => {
+        for (let at = 0; at < count; at++)
+          setTimer(`${999 - at}`, { afterMs: (at * 300) / count }, 'ring', [key, at]);
+      }),
+      ring: command(byKey, (_: object, [key, at]) => {
+        if (world.isBroken) throw new TypeError(`${key} ${at} `.padEnd(900, 'x'));
+        world.rung[key] = [...(world.rung[key] ?? []), at];
+      }),
+    },
+  });
+  return { world, machine };
+}
+
+for (const kind of Object.keys(states)) {
+  test(`all timers in ${kind} are retried once, in bounded steps and in the order of their times (slow)`, async () => {
+    const { world, machine } = club(kind === 'SQLite');
+    await using cluster = await opened({ nodes: 1, settings: { stateMachine: machine } });
+    let node = cluster.node('a');
+    for (const key of 'abcde') await cluster.drive(node.service(machine).plan([key, 300]));
+    await cluster.run(500);
+    assert.deepEqual(await cluster.drive(retryAllTimers(node, machine)), [retriedCountMax, 500]);
+    await cluster.run(200);
+    for (const { input, error } of await cluster.drive(
+      node.failedMessages(machine, { limit: 1_000 }),
+    ))
+      assert.equal(error, `TypeError: ${(input as unknown[]).join(' ')} `.padEnd(256, 'x'));
+    const { findings } = await cluster.drive(node.explain());
+    const advising = findings.filter(({ nextStep }) => /messages retry \w+ --all/.test(nextStep));
+    assert.deepEqual(advising.map(({ cause }) => cause).sort(), [
+      'apply-bug',
+      'messages-failed',
+      'timer-failed',
+    ]);
+    await cluster.drive(node.checkpoint(1));
+    await cluster.run(300);
+    node = await cluster.restart('a');
+    assert.equal((await cluster.drive(node.failedMessages(machine)))[0]?.error, undefined);
+    await cluster.drive(node.splitPartition(machine));
+    world.isBroken = false;
+    await cluster.drive(retryAllTimers(node, machine));
+    await cluster.run(200);
+    for (const key of 'abcde') assert.deepEqual(world.rung[key], [...Array(300).keys()]);
+  });
+
+  test(`timers in ${kind} that failed in generation 12 keep their ids, and the order of their failures (slow)`, async () => {
+    const { world, machine } = club(kind === 'SQLite');
+    await using cluster = nodeCluster({ nodes: 1, settings: { stateMachine: machine } });
+    let node = await cluster.open('a', { holdGeneration: 12 });
+    await cluster.drive(node.service(machine).plan(['a', 3]));
+    await cluster.run(500);
+    assert.deepEqual(await cluster.drive(retryAllTimers(node, machine)), [undefined]);
+    const listed = await cluster.drive(node.failedMessages(machine));
+    node = await cluster.restart('a');
+    await cluster.run(500);
+    world.isBroken = false;
+    await cluster.drive(Promise.all(listed.map(({ id }) => node.retryFailedMessage(machine, id))));
+    await cluster.run(200);
+    assert.deepEqual(world.rung.a, [0, 1, 2]);
+  });
+}

@@ -27,6 +27,9 @@ const mint = defineMachine({
     order: command(byKey, (_, key, context) => {
       context.send(mint.commands.press, key);
     }),
+    plan: command(byKey, (_, key, context) => {
+      for (let at = 0; at < 600; at++) context.setTimer(`${at}`, { afterMs: 0 }, 'press', key);
+    }),
     melt: command({ key: ({ key }: { key: string; text: string }) => key }, () => assert.fail()),
     recall: command(byKey, (_, key, context) => {
       context.send(mint.commands.melt, { key, text: '"'.repeat(20_000) });
@@ -119,6 +122,33 @@ test('failed messages are listed, retried and removed as the finding says', asyn
   assert.equal(await coins.count('bob'), undefined);
   for (const service of ['mint', 'jobs'])
     assert.equal(await run(`messages list ${service}`), 'no failed messages\n');
+});
+
+test('one command retries all timers and messages once, also if they fail again', async () => {
+  const own = await opened();
+  const node = own.node('a');
+  const run = async (line: string): Promise<string> => {
+    const environment = { KOMMANDER_URL: own.url('a'), KOMMANDER_HTTP_TOKEN: portTokens.full };
+    const { stdout, stderr } = await runCommand(`messages ${line}`.split(' '), environment);
+    return stdout + stderr;
+  };
+  isBroken = true;
+  for (const key of ['joe', 'kim']) await node.service(mint).plan(key);
+  await node.service(mint).order('lea', { waitForMessages: true });
+  for (const staysBroken of [true, false]) {
+    await until('all have failed', async () => {
+      const findings = JSON.stringify((await node.explain()).findings);
+      return /\b1200 kept/.test(findings) && /\b1 kept/.test(findings);
+    });
+    assert.match(await run('list mint'), /COMMAND_FAILED "Error: jammed"/);
+    isBroken = staysBroken;
+    assert.match(await run('retry mint --all'), /^retried 1201;/);
+  }
+  await until('the message has run', async () => (await node.service(mint).count('lea')) === 1);
+  assert.equal(await run('list mint'), 'no failed messages\n');
+  assert.match(await run('retry jobs --all'), /^retried 0;/);
+  for (const line of ['retry mint', 'retry mint 1 --all'])
+    assert.match(await run(line), /either an ID or --all/);
 });
 
 test('a list that was cut for its size says so beside the table, whose keys are whole', async () => {

@@ -16,6 +16,7 @@ import { clusterNowMs } from '../state.ts';
 interface Failed {
   readonly id: string;
   readonly failedAtMs: number;
+  readonly timer?: string;
 }
 
 interface FailedEvent extends Failed {
@@ -71,8 +72,8 @@ export function failedMessagesPage(service: string, query: Query): Page<Listed<F
       {
         title: 'Failure',
         style: 'text',
-        cell: ({ id, refusal, input }) =>
-          collapsible(refusal.code, { Input: input, Details: refusal.details, Id: id }),
+        cell: ({ id, refusal, error, input }) =>
+          collapsible(error ?? refusal.code, { Input: input, Details: refusal.details, Id: id }),
       },
     ],
   });
@@ -151,12 +152,18 @@ function failedPage<Item extends Failed>(
 
 function kindOf<Item extends Failed>(source: FailureSource<Item>): Kind<Item> {
   const { noun, requestFields, nameOf, retryEffect } = source;
+  let lastTimer: Promise<unknown> = Promise.resolve();
   const verbFor = (route: string): Pick<Verb<Item>, 'suits' | 'apply'> => ({
     suits: () => true,
-    async apply({ id }, signal) {
+    async apply({ id, timer }, signal) {
       const body = { ...requestFields, id };
-      return (await fetchJsonWithNulls<{ found: boolean }>(`${noun}s/${route}`, { body, signal }))
-        .found;
+      const send = () =>
+        fetchJsonWithNulls<{ found: boolean }>(`${noun}s/${route}`, { body, signal });
+      if (timer === undefined || route !== 'retry') return (await send()).found;
+      // Concurrent requests might pass each other.
+      const sending = lastTimer.then(send, send);
+      lastTimer = sending;
+      return (await sending).found;
     },
   });
   return {
@@ -164,7 +171,13 @@ function kindOf<Item extends Failed>(source: FailureSource<Item>): Kind<Item> {
     nameOf,
     keyOf: ({ id }) => id,
     verbs: [
-      { name: 'Retry', participle: 'retried', effects: [retryEffect], ...verbFor('retry') },
+      {
+        name: 'Retry',
+        participle: 'retried',
+        effects: [retryEffect],
+        ...verbFor('retry'),
+        ...(noun === 'message' && { allGroups: () => retriesOf(source) }),
+      },
       {
         name: 'Remove',
         participle: 'removed',
@@ -206,6 +219,20 @@ async function* groupsOf<Item extends Failed>(source: FailureSource<Item>): Asyn
     const listed = await oldestOf(source, limits.listedMax, timeoutSignal());
     items = listed.filter(({ id, failedAtMs }) => !seen.has(id) && failedAtMs <= untilMs);
   }
+}
+
+/** Retries the timers in the node's own steps, if it can. Yields their counts, and then the rest. */
+async function* retriesOf<Item extends Failed>(
+  source: FailureSource<Item>,
+): AsyncGenerator<Item[] | number> {
+  let step: { readonly count?: number; readonly next?: unknown } = {};
+  do {
+    const body = { ...source.requestFields, after: step.next };
+    step = await fetchJsonWithNulls('messages/retry-timers', { body, signal: timeoutSignal() });
+    yield step.count ?? 0;
+  } while (step.next !== undefined);
+  for await (const group of groupsOf(source))
+    yield group.filter(({ timer }) => timer === undefined || step.count === undefined);
 }
 
 function collapsible(text: string, values: Readonly<Record<string, unknown>>): TemplateResult {

@@ -24,6 +24,8 @@ const links =
   );
 /** A lazy schema may make new parts without end. */
 const partsMax = 1_024;
+/** ArkType's issues are final, and in version 2 their cost grows with the square of their number. */
+const arkIssuesMax = 100;
 const stop = new RangeError('the validation was stopped');
 let starting:
   | { readonly root: unknown; readonly run: SchemaRun; readonly endsAtIssue: boolean }
@@ -37,7 +39,7 @@ export function runStoppably<Result>(
 ): Result {
   const root: Foreign = schema;
   const vendor = schema?.['~standard'].vendor;
-  if (vendor === 'arktype') return runArkType(root, run, validate);
+  if (vendor === 'arktype') return runArkType(root, validate);
   if (vendor !== 'zod' && vendor !== 'valibot') return validate();
   const parts = partsOf(root);
   for (const part of parts) {
@@ -123,7 +125,8 @@ function stepOfValibot(this: Foreign, check: Foreign, dataset: unknown, config: 
     breakOffIfDue(config[runKey].run);
     return Promise.resolve(check.call(this, dataset, config)).catch(config[runKey].fail);
   }
-  if (!starting || starting.root !== this || runKey in config) return check.call(this, dataset, config);
+  if (!starting || starting.root !== this || runKey in config)
+    return check.call(this, dataset, config);
   const { run, endsAtIssue } = starting;
   const failure = Promise.withResolvers();
   // A list that is broken off drops the promises of its items, so they must never reject.
@@ -139,7 +142,7 @@ function stepOfValibot(this: Foreign, check: Foreign, dataset: unknown, config: 
 }
 
 /** The switch is a getter of ArkType's context, which only a predicate gets to see. */
-function runArkType<Result>(root: Foreign, run: SchemaRun, validate: () => Result): Result {
+function runArkType<Result>(root: Foreign, validate: () => Result): Result {
   // ArkType keeps every type for good, so each schema makes this one only once.
   if (!root[runKey])
     root.$?.type('unknown').narrow((_: unknown, value: unknown) =>
@@ -149,8 +152,8 @@ function runArkType<Result>(root: Foreign, run: SchemaRun, validate: () => Resul
   while (owner && !Object.hasOwn(owner, 'failFast')) owner = Object.getPrototypeOf(owner);
   const original = owner && Object.getOwnPropertyDescriptor(owner, 'failFast');
   if (!original?.get) return validate();
-  function get(this: unknown): boolean {
-    return original.get.call(this) || run.mustStop();
+  function get(this: Foreign): boolean {
+    return original.get.call(this) || (this.errN ?? this.currentErrorCount) > arkIssuesMax;
   }
   Reflect.defineProperty(owner, 'failFast', { get });
   try {

@@ -82,9 +82,7 @@ function parsedWatched(operation: Operation, input: unknown): Parsed | Promise<P
     throw wrong?.length ? refusedArgument('input', new Error(issuesText(wrong))) : lackOfMemory();
   }
   try {
-    const parsing = runStoppably(schema, run, () =>
-      parsedInput(operation, input),
-    );
+    const parsing = runStoppably(schema, run, () => parsedInput(operation, input));
     return isThenable(parsing) ? parsing.then(accept, refuse) : accept(parsing);
   } catch (error) {
     return refuse(error);

@@ -6,11 +6,12 @@
 import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
 import type { SnapshotData } from '../../ports/state-machine.ts';
 import type { Steps } from '../data/steps.ts';
+import { formatMax } from '../service/header.ts';
 
-/** How such a snapshot begins. */
-export const sectionsMagic: Uint8Array = utf8Bytes('kommander service 1\n');
-/** Once failed timers are kept. Earlier releases would drop them, and refuse this snapshot. */
-const laterMagic = utf8Bytes('kommander service 2\n');
+const magicOf = (format: number): Uint8Array => utf8Bytes(`kommander service ${format}\n`);
+/** How such a snapshot begins, in its first format. */
+export const sectionsMagic: Uint8Array = magicOf(1);
+const magics = Array.from({ length: formatMax }, (_, at) => magicOf(at + 1));
 const lengthBytes = 4;
 
 /** An encoded state, whole or in chunks, as a `StateStore` gives it. It is never asynchronous. */
@@ -19,9 +20,9 @@ export type Pieces = Uint8Array | Iterable<Uint8Array>;
 export function* encodeSections(
   libraryData: Pieces,
   applicationState: () => Pieces,
-  keepsFailedTimers = false,
+  format = 1,
 ): Steps {
-  yield keepsFailedTimers ? laterMagic : sectionsMagic;
+  yield magicOf(format);
   for (const piece of piecesOf(libraryData)) {
     if (piece.byteLength > 0) yield lengthPrefixOf(piece.byteLength);
     yield piece;
@@ -54,7 +55,7 @@ export interface Sections {
 export async function readSections(data: SnapshotData): Promise<Sections> {
   const source = new SectionReader(data);
   const head = await source.readExactly(Math.min(sectionsMagic.byteLength, data.byteLength));
-  const isService = head.equals(sectionsMagic) || head.equals(laterMagic);
+  const isService = magics.some((magic) => head.equals(magic));
   if (!isService) source.putBack(head);
   async function* chunks(): AsyncIterable<Uint8Array> {
     for (;;) {

@@ -3,7 +3,8 @@
 
 import { growthBytesOf } from '../data/growth.ts';
 import { pause, type Steps, stepWork } from '../data/steps.ts';
-import { type FailedTally, type Timer, type TimerTable, tallyFailed } from '../service/store.ts';
+import { FailureIndex } from '../service/failure-index.ts';
+import type { Timer, TimerTable } from '../service/store.ts';
 
 /** Invariant: `heap[timer.at] === timer`. */
 export interface HeapTimer extends Timer {
@@ -13,8 +14,7 @@ export interface HeapTimer extends Timer {
 export class TimerHeap implements TimerTable {
   readonly heap: HeapTimer[];
   readonly #bySlot = new Map<string, HeapTimer>();
-  readonly #failed = new Set<Timer>();
-  readonly #tally = { count: 0, bytes: 0 };
+  readonly #failures = new FailureIndex();
 
   /** A heap that is not empty needs `buildIndex`. */
   constructor(heap: HeapTimer[] = []) {
@@ -24,7 +24,7 @@ export class TimerHeap implements TimerTable {
   *buildIndex(): Steps {
     for (const timer of this.heap) {
       this.#bySlot.set(slotOf(timer.key, timer.id), timer);
-      if (timer.failure) this.#noteFailed(timer, 1);
+      if (timer.failure) this.#failures.add(timer);
       if (this.#bySlot.size % stepWork === 0) yield pause;
     }
   }
@@ -39,9 +39,9 @@ export class TimerHeap implements TimerTable {
     const former = this.#bySlot.get(slot);
     const at = former?.at ?? this.heap.length;
     const timer = { key, id, dueMs, command, input, at };
-    if (former?.failure) this.#noteFailed(former, -1);
+    if (former?.failure) this.#failures.delete(former);
     // Other timers must not have the field, because their digest is that of earlier releases.
-    if (failure) this.#noteFailed(Object.assign(timer, { failure }), 1);
+    if (failure) this.#failures.add(Object.assign(timer, { failure }));
     this.#bySlot.set(slot, timer);
     this.#settle(timer, at);
   }
@@ -51,7 +51,7 @@ export class TimerHeap implements TimerTable {
     const timer = this.#bySlot.get(slot);
     if (timer === undefined) return;
     this.#bySlot.delete(slot);
-    if (timer.failure) this.#noteFailed(timer, -1);
+    if (timer.failure) this.#failures.delete(timer);
     const last = this.heap.pop() as HeapTimer;
     if (last !== timer) this.#settle(last, timer.at);
   }
@@ -64,14 +64,8 @@ export class TimerHeap implements TimerTable {
     return this.#bySlot.get(slotOf(key, id));
   }
 
-  failed(failureId?: string): Timer[] {
-    return [...this.#failed].filter(
-      (it) => failureId === undefined || it.failure?.id === failureId,
-    );
-  }
-
-  failedTally(): FailedTally {
-    return this.#tally;
+  failures(): FailureIndex {
+    return this.#failures;
   }
 
   count(): number {
@@ -80,12 +74,6 @@ export class TimerHeap implements TimerTable {
 
   all(): Iterable<Timer> {
     return this.heap.slice();
-  }
-
-  #noteFailed(timer: Timer, sign: 1 | -1): void {
-    if (sign > 0) this.#failed.add(timer);
-    else this.#failed.delete(timer);
-    tallyFailed(this.#tally, timer, sign);
   }
 
   /** Puts a timer into the free position `from`, and moves it up or down to where it belongs. */

@@ -53,6 +53,7 @@ export function agendaOf(replica: Replica): Agenda {
     ...(!definition.builtIn &&
       !(workflowsKey in newest.definition) && {
         _keepsFailedTimers: header.keepsFailedTimers === true,
+        _ordersFailedTimers: header.ordersFailedTimers ?? (hasFailedTimers(replica) && 'wanted'),
       }),
     dueMs: dueMs && stampMsFor(header, dueMs),
     correctedBeforeMs: correctedBeforeMs(header),
@@ -60,6 +61,10 @@ export function agendaOf(replica: Replica): Agenda {
     ...(currentVersion &&
       currentVersion.number < newest.number && { _migrations: migrationsOf(replica) }),
   };
+}
+
+function hasFailedTimers({ store }: Replica): boolean {
+  return store.header.keepsFailedTimers === true && store.timers.failures().count > 0;
 }
 
 /** For each version still ahead of the partition: how its migration runs, and if it can fail. */

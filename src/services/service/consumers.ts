@@ -31,7 +31,12 @@ import {
   type RunnerWrite,
   retryOrRemoveFailed,
 } from './deliveries.ts';
-import { settleTimer, type TimerSettlement } from './failed-timers.ts';
+import {
+  retriedCountMax,
+  retryTimers,
+  settleTimer,
+  type TimerSettlement,
+} from './failed-timers.ts';
 import { isKey } from './formats.ts';
 import { trimJournal } from './journal.ts';
 import {
@@ -73,6 +78,7 @@ export type ConsumerStep = { readonly name: string } & (
   /** Retries or removes a record that has failed permanently. */
   | ({ readonly kind: 'settle'; readonly isRetried: boolean } & RecordPosition)
   | ({ readonly kind: 'settleTimer' } & TimerSettlement)
+  | { readonly kind: 'retryTimers'; readonly failureIds: readonly string[] }
 );
 
 /** The steps that only an upgraded journal (a format that earlier releases cannot read) accepts. */
@@ -93,6 +99,12 @@ export function applyConsumerStep(context: EntryContext, step: unknown): Failure
     return invalid('the step of a consumer is not valid');
   if (step.kind === 'settleTimer') {
     settleTimer(store, step);
+    return undefined;
+  }
+  if (step.kind === 'retryTimers') {
+    // Until then, a replica may run a release that refuses this step.
+    if (!store.header.ordersFailedTimers) return invalid('the step of a consumer is not valid');
+    retryTimers(store, step.failureIds);
     return undefined;
   }
   const { marks } = store.header;
@@ -181,6 +193,8 @@ function isStep(value: unknown): value is ConsumerStep {
     return (
       [step.key, step.timer, step.failureId].every(isKey) && typeof step.isRetried === 'boolean'
     );
+  if (step.kind === 'retryTimers')
+    return isListOf(step.failureIds, isKey) && step.failureIds.length <= retriedCountMax;
   if (typeof step.runner !== 'string' || step.runner.length > 1_024) return false;
   if (step.kind === 'acknowledge') return isSpans(step.positions);
   if (!isWhole(step.leaseMs) || step.leaseMs > leaseMsMax) return false;

@@ -19,7 +19,7 @@ import {
   spansWithin,
 } from '../../base/hash-spans.ts';
 import type { CommandEntry } from '../definition.ts';
-import { failedTimerRecords } from './failed-timers.ts';
+import { failedTimerRecords, type TimerHost } from './failed-timers.ts';
 import { isKey } from './formats.ts';
 import { addRecord, journalBoundsOf } from './journal.ts';
 import {
@@ -69,6 +69,8 @@ export interface Failed extends DeliveryFailure {
   readonly record: Pick<JournalRecord, 'kind' | 'name' | 'timeMs' | 'data'>;
   /** The id of a failed timer, which is only listed in this form. */
   readonly timer?: string;
+  /** The text of that timer's error, if the replica that lists it remembers. */
+  readonly thrown?: string;
 }
 
 /**
@@ -224,11 +226,13 @@ export interface FailedRequest {
 const listedLengthMax = 1_048_576;
 
 /** The oldest records that have failed permanently. The request may come from any client. */
-export function failedRecords(store: ServiceStore, given: unknown): JournalRecord[] {
+export function failedRecords(host: TimerHost, given: unknown): JournalRecord[] {
+  const { store } = host;
   const request = Object(given) as FailedRequest;
   const { consumer, id } = request;
   const hasTimers = consumer === failedName && (id === undefined || isKey(id));
-  const timers = hasTimers ? failedTimerRecords(store, id) : [];
+  const timers = hasTimers ? failedTimerRecords(host, id) : [];
+  if (hasTimers && id !== undefined && store.timers.failures().get(id)) return [...timers];
   return [store.journal.recordsAfter(0, 'failed'), timers].flatMap((all) => firstOf(all, request));
 }
 

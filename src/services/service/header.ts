@@ -36,11 +36,21 @@ export interface Header extends LogTime {
   hasImportCycles?: true;
   /** Absent while a timer that throws is dropped, as in releases up to feature generation 11. */
   keepsFailedTimers?: true;
+  /** Absent while a failed timer loses its time, as in feature generation 12. */
+  ordersFailedTimers?: true;
   /**
    * The id of the bundled (frozen) code that has applied the last entry. A merge clears it until
    * the next entry.
    */
   code?: { readonly version: number; readonly id: string };
+}
+
+export const formatMax = 3;
+
+/** The format of a snapshot or database, so that releases with other rules for timers refuse it. */
+export function formatOf({ keepsFailedTimers, ordersFailedTimers }: Header): number {
+  if (ordersFailedTimers) return 3;
+  return keepsFailedTimers ? 2 : 1;
 }
 
 export function firstHeader(version = 0): Header {
@@ -89,6 +99,7 @@ export function mergedHeader(
     ...((target.hasImportCycles ?? source.hasImportCycles) && { hasImportCycles: true as const }),
   };
   const keepsFailedTimers = target.keepsFailedTimers ?? source.keepsFailedTimers;
+  const ordersFailedTimers = target.ordersFailedTimers ?? source.ordersFailedTimers;
   const marks = mergedMarks(target.marks, source.marks, merge);
   return {
     header: {
@@ -98,6 +109,7 @@ export function mergedHeader(
       ...messages,
       ...imports,
       ...(keepsFailedTimers && { keepsFailedTimers }),
+      ...(ordersFailedTimers && { ordersFailedTimers }),
     },
     delaysMs: [time.timeMs - targetTime.timeMs, time.timeMs - sourceTime.timeMs],
   };

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { uniformSpans } from '../../base/hash-spans.ts';
 import { JournalList } from '../memory/journal-list.ts';
+import { FailureIndex } from './failure-index.ts';
 import { firstHeader } from './header.ts';
 import { checkServiceInvariants } from './invariants.ts';
 import { addConsumer, type Consumer } from './journal-watermarks.ts';
@@ -26,8 +27,7 @@ function soundStore() {
   const pending = [timer('one', 5), timer('two', 7)];
   const timers: TimerTable = {
     get: () => undefined,
-    failed: () => [],
-    failedTally: () => ({ count: 0, bytes: 0 }),
+    failures: () => new FailureIndex(),
     set() {},
     delete() {},
     count: () => 0,

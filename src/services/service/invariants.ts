@@ -5,10 +5,11 @@
 // that changes the data.
 
 import { assert } from '../../base/assert.ts';
+import { FailureIndex } from './failure-index.ts';
 import { recordBytes } from './journal.ts';
 import { JournalTally, type RecordKind } from './journal-tally.ts';
 import { gapCountMax, isJournalUpgraded, isMarks, type Marks } from './journal-watermarks.ts';
-import { neverMs, type ServiceStore, tallyFailed } from './store.ts';
+import { neverMs, type ServiceStore } from './store.ts';
 
 type CheckedStore = Pick<ServiceStore, 'header' | 'journal' | 'timers'>;
 
@@ -84,10 +85,10 @@ function checkJournal({ header: { marks, timeMs }, journal }: CheckedStore): voi
 function checkTimers({ timers }: CheckedStore): void {
   let firstMs = neverMs;
   const names = new Set<string>();
-  const unseen = { ...timers.failedTally() };
+  const seen = new FailureIndex();
   for (const timer of timers.all()) {
     const { key, id, dueMs } = timer;
-    tallyFailed(unseen, timer, -1);
+    seen.add(timer);
     const name = JSON.stringify([key, id]);
     assert(!names.has(name), 'Invariant: a key has one timer with each id');
     names.add(name);
@@ -97,5 +98,9 @@ function checkTimers({ timers }: CheckedStore): void {
     (timers.first()?.dueMs ?? neverMs) === firstMs,
     'Invariant: the first timer is the earliest',
   );
-  assert(unseen.count === 0 && unseen.bytes === 0, 'Invariant: the tally counts the failed timers');
+  const { count, bytes } = timers.failures();
+  assert(
+    seen.count === count && seen.bytes === bytes,
+    'Invariant: the index has the failed timers',
+  );
 }

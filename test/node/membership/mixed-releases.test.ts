@@ -111,6 +111,7 @@ test('the status names the generation of each node, and who holds each feature b
       'workflows5 bcde',
       'failedTimers bcde',
       'snapshotWindows bcde',
+      'timerOrder bcde',
     ],
   );
 });
@@ -138,6 +139,7 @@ test('the status names every feature whose first use would end the way back', as
       'workflows4',
       'workflows5',
       'failedTimers',
+      'timerOrder',
     ],
   );
 });
@@ -271,6 +273,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'workflows4 c:hold',
     'workflows5 c:hold',
     'failedTimers c:hold',
+    'timerOrder c:hold',
   ]);
   assert.deepEqual([status.wayBack.generation, status.nodes[2]?.holdGeneration], [1, 1]);
 
@@ -300,6 +303,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'workflows4 c:hold',
     'workflows5 c:hold',
     'failedTimers c:hold',
+    'timerOrder c:hold',
   ]);
 });
 

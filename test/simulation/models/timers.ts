@@ -1,7 +1,8 @@
 // Timers of a service. Commands set, replace and cancel them, and note in the state what must
 // happen. A timer's own command compares what it meets with these notes, and at the end no note may
 // be left. While a key is broken, its timers throw. They must then be listed, until an operator
-// retries or removes them, or a command sets or cancels them.
+// retries or removes them, or a command sets or cancels them. Those that are retried together fire
+// in the order in which they were due.
 
 import { standstillMsMax } from '../../../src/base/log-time.ts';
 import {
@@ -16,6 +17,7 @@ import { consumerCall } from '../../../src/services/service/consumers.ts';
 import { decodeCall } from '../../../src/services/service/formats.ts';
 import { type Database, sqlite } from '../../../src/sqlite/index.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
+import { retryAllTimers } from '../../support/timer-retries.ts';
 import {
   type Model,
   type ModelClient,
@@ -33,6 +35,7 @@ const counters = {
   retried: 'a failed timer was retried during the faults',
   removed: 'a failed timer was removed',
   listed: 'a failed timer was listed at the end',
+  ordered: 'two timers of a key were retried together',
   sqlite: 'runs with the state in SQLite',
 } as const;
 type Run = ModelRun<keyof typeof counters>;
@@ -54,6 +57,8 @@ interface Notes {
   firedCount: number;
   faults: string[];
   isBroken?: boolean;
+  /** The serials that have fired since the key was last mended. */
+  rung?: number[];
 }
 
 /** The notes of all keys, as a kind of state keeps them. */
@@ -111,6 +116,7 @@ function alarms<State extends object>(keeping: Keeping<State>) {
       }),
       mend: noting((notes) => {
         notes.isBroken = false;
+        notes.rung = [];
       }),
       cancel: noting((notes, { id }, { cancelTimer }) => {
         cancelTimer(id);
@@ -144,6 +150,7 @@ function ring(notes: Notes, alarm: Alarm, context: CommandContext): void {
   else if (context.timeMs < expected.dueMs) notes.faults.push(`${serial} fired early`);
   delete notes.pending[id];
   notes.firedCount += 1;
+  notes.rung?.push(serial);
   if (repeats > 0) set(notes, { ...alarm, repeats: repeats - 1 }, context);
 }
 
@@ -213,6 +220,8 @@ async function operate(run: Run, client: ModelClient, operator: Operator): Promi
   const listed = await client.call(({ node }) => node.failedMessages(service));
   if (listed.kind === 'done') operator.seen = [...operator.seen.slice(-3), ...listed.value];
   if (operator.seen.length === 0) return;
+  if (client.random.below(6) === 0)
+    return void (await client.call(({ node }) => retryAllTimers(node, service)));
   const { id, input } = oneOf(client.random, operator.seen);
   const isRemoved = client.random.below(5) === 0;
   if (isRemoved) removed.add((input as Alarm).serial);
@@ -264,17 +273,41 @@ async function checkAllFired(
       return { notes, listed, what };
     }
   }
+  const failedByKey = new Map<string, DueAlarm[]>();
   for (let number = 0; number < keyCount; number++) {
     const key = run.key(number);
+    // A broken key stays so until all its timers have failed.
+    await settled(key);
     await within(process, () => node.service(service).mend({ key } as Alarm));
-    for (const { id } of (await settled(key)).listed) {
-      run.count('listed');
-      await within(process, () => node.retryFailedMessage(service, id));
-    }
+    const { notes, listed } = await settled(key);
+    const alarms = listed.map(({ input }) => input as Alarm);
+    failedByKey.set(
+      key,
+      alarms.map((it) => ({ ...it, dueMs: notes?.pending[it.id]?.dueMs ?? 0 })),
+    );
   }
-  for (let number = 0; number < keyCount; number++) {
-    const { notes, listed, what } = await settled(run.key(number));
+  await within(process, () => retryAllTimers(node, service));
+  for (const [key, failed] of failedByKey) {
+    const { notes, listed, what } = await settled(key);
+    checkOrder(run, failed, notes?.rung ?? []);
     run.check(listed.length === 0, 'A retried timer fires', what);
     for (let count = 0; count < (notes?.firedCount ?? 0); count++) run.count('fired');
+  }
+}
+
+type DueAlarm = Alarm & { readonly dueMs: number };
+
+function checkOrder(run: Run, failed: readonly DueAlarm[], rung: readonly number[]): void {
+  for (const one of failed) {
+    run.count('listed');
+    // After a wrong clock, a merge postpones timers beyond their notes. Such pairs keep their order.
+    for (const later of failed.filter((it) => it.dueMs > one.dueMs && it.afterMs > one.afterMs)) {
+      run.count('ordered');
+      run.check(
+        !rung.slice(0, rung.indexOf(one.serial) + 1).includes(later.serial),
+        'Timers that are retried together fire in the order in which they were due',
+        () => JSON.stringify({ failed, rung }),
+      );
+    }
   }
 }

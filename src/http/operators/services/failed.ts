@@ -2,9 +2,16 @@
 // `remove` beside it act on one such message. `/v1/events` has the same for the events of a
 // consumer.
 
+import * as v from 'valibot';
 import type { HttpAnswer } from '../../../net/index.ts';
+import { Journals } from '../../../node/api/services/events/journals.ts';
+import {
+  type RetriedTimers,
+  retryOldestTimers,
+} from '../../../node/api/services/events/timer-retries.ts';
 import type { FailedMessage } from '../../../node/shared/api/events.ts';
 import type { AnyDefinition } from '../../../services/definition.ts';
+import { keyLengthMax } from '../../../services/service/formats.ts';
 import type { HttpContext, Served } from '../../group.ts';
 import { answerText } from '../../services/admitted-call.ts';
 import { plainJson } from '../../services/plain.ts';
@@ -36,6 +43,26 @@ export function failedMessageHandler(
     const found = await served.node[method](receiver, id as string, { signal });
     return { status: 200, body: `${JSON.stringify({ found })}\n` };
   };
+}
+
+/** `timeMs` is the node's time, which tells later failures from those that the caller means. */
+export type RetriedTimersJson = RetriedTimers & { readonly timeMs: number };
+
+const aPlace = v.exactOptional(v.object({ dueMs: v.number(), key: v.string(), id: v.string() }));
+
+export async function retryFailedTimers(served: Served, context: HttpContext): Promise<HttpAnswer> {
+  const fields = { service: someText, after: aPlace };
+  const { service, after, signal } = await optionsOf(context, fields, 16 * keyLengthMax);
+  const receiver: unknown = receiverNamed(served, service);
+  let retried: RetriedTimers = { count: 0 };
+  // The recipes keep no failed timers.
+  if (!(receiver as { readonly definition?: AnyDefinition }).definition?.builtIn) {
+    const access = serviceFor(served, service);
+    const limits = { timeoutMs: access.owner.timing.attemptMs, signal };
+    retried = await retryOldestTimers(new Journals(access, limits), after);
+  }
+  const json: RetriedTimersJson = { ...retried, timeMs: served.clock.wallMs() };
+  return { status: 200, body: `${JSON.stringify(json)}\n` };
 }
 
 export async function listFailedEvents(served: Served, context: HttpContext): Promise<HttpAnswer> {

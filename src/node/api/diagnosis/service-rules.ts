@@ -147,7 +147,7 @@ function timerFindings(reports: readonly ServiceReport[], wallMs: number): Findi
       summary: `the command of a timer has thrown in ${partitionsText([...recent.keys()])}; that timer does not fire again by itself`,
       evidence: few(lines),
       nextStep:
-        'Correct the cause. Then find the timers with `kommander messages list SERVICE`, and retry or remove them. The log event timer-failed names each one that was not kept, for lack of room or during an upgrade: call its command yourself.',
+        '`kommander messages list SERVICE` has the timers and their errors. Correct the cause, and retry them with `kommander messages retry SERVICE --all`, or remove them. The log event timer-failed names those that were not kept, for lack of room or during an upgrade: call their commands yourself.',
     },
   ];
 }

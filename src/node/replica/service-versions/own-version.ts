@@ -92,7 +92,8 @@ export function noteVersion(replicas: Replicas, partition: Partition, agenda: Ag
   };
   partition.versionState.facts = agenda;
   if (agenda.journal === 'upgraded') noteJournalUpgraded(replicas.peers);
-  if (agenda._keepsFailedTimers) noteFailedTimersKept(replicas.peers);
+  if (agenda._keepsFailedTimers)
+    noteFailedTimersKept(replicas.peers, agenda._ordersFailedTimers === true);
   if (agenda.isWorkflows) noteWorkflowsVersion(replicas.peers, agenda.version);
   if (agenda.hasImports === true) noteImportsUsed(replicas.peers, agenda.hasImportCycles === true);
   if (agenda.isBuiltIn && agenda.version > ungatedVersionMax) noteGatedVersion(replicas.peers);

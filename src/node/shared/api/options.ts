@@ -220,7 +220,7 @@ export interface NodeOptions {
   /**
    * Refuses the features that would prevent a
    * [downgrade](docs/operate/upgrade.md#keep-a-downgrade-possible) to this generation of releases.
-   * Range: 1 to 12. Default: 12.
+   * Range: 1 to 13. Default: 13.
    */
   readonly holdGeneration?: number;
   /**

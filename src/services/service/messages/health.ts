@@ -22,7 +22,7 @@ export function withMessageHealth(
   { version, nowMs }: { readonly version: Version; readonly nowMs: number },
 ): Health | undefined {
   const { store, instance } = source;
-  const timers = store.timers.failedTally();
+  const timers = store.timers.failures();
   if (store.header.messages === undefined && timers.count === 0) return health;
   const { messageCount, failedCounts } = store.journal.tally;
   const failedCount = failedCounts.get(failedName) ?? 0;
@@ -67,7 +67,7 @@ export function withMessageHealth(
       severity: isFull ? 'critical' : 'warning',
       summary: `${name} has timers that have failed${isFull ? ', and no room to keep more' : ''}`,
       evidence: [`${timers.count} kept`],
-      nextStep: `\`kommander messages list ${name}\` lists them, and the log event timer-failed has the error. Correct the cause and retry them, or remove them.`,
+      nextStep: `\`kommander messages list ${name}\` has the timers and their errors. Correct the cause, and retry them with \`kommander messages retry ${name} --all\`, or remove them.`,
     });
   if (isLooping)
     findings.push({

@@ -12,7 +12,15 @@ import type { FailedMessage } from '../../../shared/index.ts';
 import type { ServiceAccess } from '../calls/service-access.ts';
 
 export function failedMessageOf({ key, data, timeMs: failedAtMs }: JournalRecord): FailedMessage {
-  const { id, from, error: code, details, record, timer } = JSON.parse(data) as FailedMessageData;
+  const {
+    id,
+    from,
+    error: code,
+    details,
+    record,
+    timer,
+    thrown,
+  } = JSON.parse(data) as FailedMessageData;
   const { command, input } = JSON.parse(record.data) as Message;
   const refusal = { code, details: deserializeCause(details) };
   return {
@@ -24,6 +32,7 @@ export function failedMessageOf({ key, data, timeMs: failedAtMs }: JournalRecord
     refusal,
     failedAtMs,
     ...(timer !== undefined && { timer }),
+    ...(thrown !== undefined && { error: thrown }),
   };
 }
 

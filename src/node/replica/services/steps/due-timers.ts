@@ -20,7 +20,7 @@ import { tickHolds } from './held-version-dry-run.ts';
 import { tickRequests } from './migration-requests.ts';
 import { tickMigrations } from './running-migrations.ts';
 import { submitFire } from './statement-limit.ts';
-import { mayAppendSteps, noteStepFailed, shouldBeginKeeping, submitStep } from './steps.ts';
+import { dueKeeping, mayAppendSteps, noteStepFailed, submitStep } from './steps.ts';
 import { reviewSwitch, tickSwitches } from './version-switch.ts';
 
 /**
@@ -49,7 +49,7 @@ export function tickServiceSteps(replicas: Replicas): void {
   const timeMs = timeMsOf(replicas);
   for (const [partition, agenda] of agendas) {
     if (!mayAppendSteps(replicas, partition)) agendas.delete(partition);
-    else if (isDue(agenda, timeMs)) changedPartitions.add(partition);
+    else if (isStepDue(replicas, agenda, timeMs)) changedPartitions.add(partition);
   }
   for (const partition of changedPartitions) {
     if (!mayAppendSteps(replicas, partition)) changedPartitions.delete(partition);
@@ -78,12 +78,13 @@ async function fireDueTimers(replicas: Replicas, partition: Partition): Promise<
       if (replicas.cluster.genesis.isReadOnly) return;
       if (agenda.journal === 'wanted' && isFeatureAvailable(replicas.peers, 'journals'))
         await submitStep(replicas, partition, { kind: 'journal', version: agenda.version });
-      if (agenda.dueMs === undefined) agendas.delete(partition);
+      const isOrderWanted = agenda._ordersFailedTimers === 'wanted';
+      if (agenda.dueMs === undefined && !isOrderWanted) agendas.delete(partition);
       else agendas.set(partition, agenda);
-      if (!isDue(agenda, timeMsOf(replicas))) return;
-      // This rules out a downgrade, so it waits until a timer is due.
-      if (shouldBeginKeeping(replicas, partition))
-        await submitStep(replicas, partition, { kind: 'keepFailedTimers' });
+      if (!isStepDue(replicas, agenda, timeMsOf(replicas))) return;
+      // This rules out a downgrade, so it waits until a timer is due or has failed.
+      const kind = dueKeeping(replicas, partition);
+      if (kind !== undefined) await submitStep(replicas, partition, { kind });
       await submitFire(replicas, partition);
     }
   } catch (error) {
@@ -98,7 +99,9 @@ async function fireDueTimers(replicas: Replicas, partition: Partition): Promise<
  * A time before `correctedBeforeMs` shows that the leader's clock was set back, so `dueMs` is too
  * late. A step is then due too, because the state learns of the correction only from a new entry.
  */
-function isDue({ dueMs, correctedBeforeMs }: Agenda, timeMs: number): boolean {
+function isStepDue({ peers }: Replicas, agenda: Agenda, timeMs: number): boolean {
+  const { dueMs, correctedBeforeMs, _ordersFailedTimers } = agenda;
+  if (_ordersFailedTimers === 'wanted' && isFeatureAvailable(peers, 'timerOrder')) return true;
   return dueMs !== undefined && (dueMs <= timeMs || timeMs < correctedBeforeMs);
 }
 

@@ -8,7 +8,7 @@ import { isFeatureAvailable } from '../../../peers/index.ts';
 import type { Replicas } from '../../state/context.ts';
 import type { Partition } from '../../state/partition.ts';
 import type { Proposal } from '../../state/proposals.ts';
-import { mayAppendSteps, noteStepFailed, shouldBeginKeeping, submitStep } from './steps.ts';
+import { dueKeeping, mayAppendSteps, noteStepFailed, submitStep } from './steps.ts';
 
 /** Whether the proposal is a write, before which `submitLimit` must be called. */
 export function awaitsLimit(replicas: Replicas, partition: Partition, proposal: Proposal): boolean {
@@ -30,7 +30,7 @@ export async function submitFire(replicas: Replicas, partition: Partition): Prom
   const step: LeaderStep =
     bytes === undefined
       ? { kind: 'fire' }
-      : statementLimitStep(bytes, shouldBeginKeeping(replicas, partition));
+      : statementLimitStep(bytes, dueKeeping(replicas, partition));
   if (versionState && bytes !== undefined)
     versionState.statementLimit = { term: raft.currentTerm, bytes };
   try {

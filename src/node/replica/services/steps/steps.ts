@@ -4,7 +4,11 @@
 import { assert } from '../../../../base/assert.ts';
 import { encode } from '../../../../base/codec.ts';
 import { isKommanderError } from '../../../../base/errors.ts';
-import { type LeaderStep, serviceStepCodec } from '../../../../ports/service-steps.ts';
+import {
+  type KeepingKind,
+  type LeaderStep,
+  serviceStepCodec,
+} from '../../../../ports/service-steps.ts';
 import { Role } from '../../../../raft/types.ts';
 import { isFeatureAvailable } from '../../../peers/index.ts';
 import type { CommitResult } from '../../../shared/index.ts';
@@ -49,11 +53,15 @@ export function submitStep(
   });
 }
 
-/** Whether the partition still drops failed timers, although all members could keep them. */
-export function shouldBeginKeeping({ peers }: Replicas, { versionState }: Partition): boolean {
-  return (
-    versionState?.facts._keepsFailedTimers === false && isFeatureAvailable(peers, 'failedTimers')
-  );
+/** The latest rule for failed timers that all members have, unless the partition follows it. */
+export function dueKeeping(
+  { peers }: Replicas,
+  { versionState }: Partition,
+): KeepingKind | undefined {
+  const { _keepsFailedTimers: keeps, _ordersFailedTimers: orders } = versionState?.facts ?? {};
+  if (keeps === undefined || orders === true) return undefined;
+  if (isFeatureAvailable(peers, 'timerOrder')) return 'orderFailedTimers';
+  return !keeps && isFeatureAvailable(peers, 'failedTimers') ? 'keepFailedTimers' : undefined;
 }
 
 /** A step that has failed is appended again later, if it is still due. */

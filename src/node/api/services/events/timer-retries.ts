@@ -1,0 +1,54 @@
+// Retries all failed timers of a service, in bounded steps and in the order in which they were due.
+// A timer that fails again keeps its place, so the next step, which begins after it, leaves it out.
+
+import { allHashes } from '../../../../base/hash-spans.ts';
+import { retriedCountMax } from '../../../../services/service/failed-timers.ts';
+import {
+  comparePlaces,
+  type IndexedFailure,
+  type TimerPlace,
+} from '../../../../services/service/failure-index.ts';
+import { failedName } from '../../../../services/service/message-formats.ts';
+import type { MachineRange } from '../calls/machine-keys.ts';
+import type { Journals } from './journals.ts';
+
+export interface RetriedTimers {
+  /** Absent while the cluster may not use generation 13. Timers are then retried one by one. */
+  readonly count?: number;
+  /** The `after` of the next step; absent after the last one. */
+  readonly next?: TimerPlace;
+}
+
+/** The partitions share a step, but each lists at least so many, in case it has all the timers. */
+const listedCountMin = 100;
+
+/** One step, with one entry for each partition. @throws as a read or a write */
+export async function retryOldestTimers(
+  journals: Journals,
+  after: TimerPlace | undefined,
+): Promise<RetriedTimers> {
+  const share = Math.ceil(retriedCountMax / (journals.access.keys.ranges().length || 1));
+  const input = { after, limit: Math.max(share, listedCountMin) };
+  const answers = new Map<MachineRange, IndexedFailure[] | undefined>();
+  await journals.forEach(allHashes, async (range) => {
+    const query = { name: '_failedTimers', input };
+    answers.set(
+      range,
+      (await journals.read<IndexedFailure[]>(range, query, 'linearizable'))?.value,
+    );
+  });
+  const parts = [...answers].filter(([range]) => journals.isCurrent(range));
+  if (parts.some(([, listed]) => listed === undefined)) return {};
+  // Beyond the end of a full list, its partition may have timers that the next step must not skip.
+  const [end] = parts.flatMap(([, listed]) => listed?.[input.limit - 1] ?? []).sort(comparePlaces);
+  let count = 0;
+  for (const [range, listed = []] of parts) {
+    const failureIds = listed.flatMap((it) =>
+      end && comparePlaces(it, end) > 0 ? [] : it.failure.id,
+    );
+    const step = { kind: 'retryTimers', name: failedName, failureIds } as const;
+    if (failureIds.length > 0) await journals.forEach(range, (part) => journals.write(part, step));
+    count += failureIds.length;
+  }
+  return { count, ...(end && { next: { dueMs: end.dueMs, key: end.key, id: end.id } }) };
+}
