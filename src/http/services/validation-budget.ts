@@ -46,15 +46,18 @@ export function parsedWithinBudget(operation: Operation, input: unknown): Parsed
 function newBudget(share = 1 / 8): () => boolean {
   let baseBytes = heapUse().usedBytes;
   let isSpent = false;
-  const isExceeded = (): boolean => {
+  const isExceeded = (factor: number): boolean => {
     const { usedBytes } = heapUse();
     baseBytes = Math.min(baseBytes, usedBytes);
-    return usedBytes - baseBytes > Math.max((heapBytes - baseBytes) * share, heapBytes / 32);
+    return (
+      usedBytes - baseBytes > factor * Math.max((heapBytes - baseBytes) * share, heapBytes / 32)
+    );
   };
   return () => {
-    if (isSpent || !isExceeded()) return isSpent;
+    // Without a margin, collections would follow each other ever faster near the limit.
+    if (isSpent || !isExceeded(1.5)) return isSpent;
     collectNow('young');
-    isSpent = isExceeded();
+    isSpent = isExceeded(1);
     return isSpent;
   };
 }
