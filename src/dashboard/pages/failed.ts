@@ -221,7 +221,7 @@ async function* groupsOf<Item extends Failed>(source: FailureSource<Item>): Asyn
   }
 }
 
-/** Retries the timers in the node's own steps, if it can. Yields their counts, and then the rest. */
+/** Retries the timers in the node's own steps, if it can. Yields their counts, then the rest. */
 async function* retriesOf<Item extends Failed>(
   source: FailureSource<Item>,
 ): AsyncGenerator<Item[] | number> {

@@ -24,7 +24,7 @@ const links =
   );
 /** A lazy schema may make new parts without end. */
 const partsMax = 1_024;
-/** ArkType's issues are final, and in version 2 their cost grows with the square of their number. */
+/** ArkType's issues are final, and in version 2 each costs more than the one before. */
 const arkIssuesMax = 100;
 const stop = new RangeError('the validation was stopped');
 let starting:

@@ -1,7 +1,7 @@
 // Bounds the memory that schemas take for the inputs of callers. A schema makes an issue of each
 // missing field of each item, so three bytes of input can become many kilobytes. Standard Schema
-// cannot be told to stop early, and a limit of items would refuse valid inputs. So the run on a wide
-// input ends once the heap has grown by too much (`schema-stops.ts`).
+// cannot be told to stop early, and a limit of items would refuse valid inputs. So the run on a
+// wide input ends once the heap has grown by too much (`schema-stops.ts`).
 
 import { KommanderError } from '../../base/errors.ts';
 import { isThenable } from '../../base/thenables.ts';

@@ -122,7 +122,7 @@ test('long and short lists give the same values, with as many conversions for ea
     (name, input) =>
       post('services/stream', { add: [{ id: 1, kind, ...callOf(`${name}Query`, input) }] });
   const routes: Record<string, Route> = {
-    handle: (name, input) => Reflect.get(node.service(shop), name)(input),
+    handle: (name, input) => Reflect.get(node.service(shop), name)(input as never),
     plain,
     plainQuery: (name, input) => plain(`${name}Query`, input),
     operator,

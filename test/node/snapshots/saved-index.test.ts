@@ -491,7 +491,7 @@ for (const kind of ['single', 'continuous'])
         const node = await fresh.restart('a', isOptionKept ? options : { listeners });
         await fresh.drive(node.read(1));
         assert.deepEqual(state, first.state.slice(hasOption ? 0 : 20));
-        const feed = node.entries(1, { fromIndex: 1 })[Symbol.asyncIterator]();
+        const feed = node.entries(1)[Symbol.asyncIterator]();
         assert.partialDeepStrictEqual((await fresh.drive(feed.next())).value, {
           index: first.state[0],
         });

@@ -300,7 +300,7 @@ type DueAlarm = Alarm & { readonly dueMs: number };
 function checkOrder(run: Run, failed: readonly DueAlarm[], rung: readonly number[]): void {
   for (const one of failed) {
     run.count('listed');
-    // After a wrong clock, a merge postpones timers beyond their notes. Such pairs keep their order.
+    // After a wrong clock, a merge postpones timers beyond their notes. These pairs stay in order.
     for (const later of failed.filter((it) => it.dueMs > one.dueMs && it.afterMs > one.afterMs)) {
       run.count('ordered');
       run.check(

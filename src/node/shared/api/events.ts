@@ -171,7 +171,7 @@ export interface FailedMessage {
   readonly id: string;
   /** Only for a timer whose command has thrown: its id. `from.service` is then empty. */
   readonly timer?: string;
-  /** The beginning of that timer's error, if the replica that answers has run it since it opened. */
+  /** The beginning of that timer's error, if the answering replica has run it since it opened. */
   readonly error?: string;
   readonly from: { readonly service: string; readonly key: string };
   readonly key: string;
