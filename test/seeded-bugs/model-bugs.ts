@@ -475,7 +475,7 @@ export const modelBugs: readonly SeededBug[] = [
     model: 'timers',
     seed: 1,
     places: [
-      { function: 'applyStep', beside: 'applyEntry', change: { only: 'left', of: '||', at: 2 } },
+      { function: 'applyStep', beside: 'applyEntry', change: { only: 'left', of: '||', at: 3 } },
     ],
   },
   {
