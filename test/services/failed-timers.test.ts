@@ -246,7 +246,7 @@ test('the log names many dropped timers, and counts the others (slow)', async ()
     settings: { stateMachine: sweeper, holdGeneration: 11 },
   });
   for (let round = 0; round < 3; round++) {
-    await cluster.drive(cluster.node('a').service(sweeper).plan(Array(500).fill('bug')));
+    await cluster.drive(cluster.node('a').service(sweeper).plan(Array<string>(500).fill('bug')));
     await cluster.run(100);
   }
   await cluster.run(timerLogLimits.summaryMs);

@@ -2,7 +2,7 @@
 // other. Valibot and ArkType have a switch that ends a run at its next issue. Zod and asynchronous
 // Valibot go on regardless, so each of their parts asks before it checks a value.
 
-import type { Schema } from '../../services/commands/schema.ts';
+import { isSchema, type Schema } from '../../services/commands/schema.ts';
 
 export interface SchemaRun {
   /** Once true, it stays so. */
@@ -10,11 +10,27 @@ export interface SchemaRun {
   /** Values were left unchecked, so an output must not be used. */
   isBrokenOff?: true;
   /** The issues so far, which Zod 3 does not return after that. */
-  issues?: readonly { readonly expected?: unknown }[];
+  issues?: readonly { readonly expected?: unknown }[] | undefined;
+  /** Ends a run of asynchronous Valibot. */
+  fail?: (error: unknown) => Promise<never>;
 }
 
-// biome-ignore lint/suspicious/noExplicitAny: the internals of libraries, in any of their versions
-type Foreign = any;
+type Fields = Record<PropertyKey, unknown>;
+
+/** A schema or a part of it, with the internals of Zod 4 (`_zod`), Zod 3 (`_def`) or ArkType. */
+interface Part extends Fields {
+  readonly _zod?: { readonly def?: Fields; readonly innerType?: Part };
+  readonly _def?: Fields;
+  readonly $?: { type(name: string): { narrow(predicate: Check): Check } };
+}
+
+/** What a library passes to all parts of one run. */
+interface Context extends Fields {
+  [runKey]?: SchemaRun;
+  readonly issues?: SchemaRun['issues'];
+}
+
+type Check = (value: unknown, context?: Context) => unknown;
 
 /** Marks a wrapped method, and has the run in a library's context. Other runs are not affected. */
 const runKey = Symbol('run');
@@ -37,7 +53,7 @@ export function runStoppably<Result>(
   run: SchemaRun,
   validate: () => Result,
 ): Result {
-  const root: Foreign = schema;
+  const root = schema as unknown as Part;
   const vendor = schema?.['~standard'].vendor;
   if (vendor === 'arktype') return runArkType(root, validate);
   if (vendor !== 'zod' && vendor !== 'valibot') return validate();
@@ -60,28 +76,32 @@ export function runStoppably<Result>(
 }
 
 /** Whether an input may be accepted in spite of an issue in this part of Valibot. */
-function mayForgive(part: Foreign): boolean {
-  return 'fallback' in part || /^(union|variant|lazy|date|bigint)$/.test(part.type);
+function mayForgive(part: Part): boolean {
+  return 'fallback' in part || /^(union|variant|lazy|date|bigint)$/.test(String(part.type));
 }
 
-function partsOf(root: Foreign): Foreign[] {
-  const parts = new Set<Foreign>([root]);
+function partsOf(root: Part): Part[] {
+  const parts = new Set([root]);
   for (const part of parts) {
     if (parts.size >= partsMax) break;
     const definition = part._zod?.def ?? part._def ?? part;
-    const fields = Object.values({ ...(part.shape ?? definition.shape ?? part.entries) });
+    const fields = Object.values(Object(part.shape ?? definition.shape ?? part.entries) as Fields);
     const lazy = part._zod?.innerType ?? part.schema;
     for (const each of [lazy, ...fields, ...links.flatMap((link) => definition[link])])
-      if (each?.['~standard']) parts.add(each);
+      if (isSchema(each)) parts.add(each as unknown as Part);
   }
   return [...parts];
 }
 
-function wrap(owner: Foreign, name: string, step: (...given: Foreign[]) => unknown): void {
+function wrap<Value>(
+  owner: Fields,
+  name: string,
+  step: (this: Part, check: Check, value: Value, context: Context) => unknown,
+): void {
   const check = owner[name];
   if (typeof check !== 'function' || runKey in check) return;
-  function wrapped(this: unknown, value: unknown, context: unknown): unknown {
-    return step.call(this, check, value, context);
+  function wrapped(this: Part, value: Value, context: Context): unknown {
+    return step.call(this, check as Check, value, context);
   }
   Reflect.set(owner, name, Object.assign(wrapped, { [runKey]: true }));
 }
@@ -92,7 +112,12 @@ function breakOffIfDue(run: SchemaRun | undefined): void {
   throw stop;
 }
 
-function stepOfZod4(this: unknown, check: Foreign, payload: Foreign, context: Foreign): unknown {
+function stepOfZod4(
+  this: unknown,
+  check: Check,
+  payload: { issues: unknown[] },
+  context?: Context,
+): unknown {
   if (starting && context) context[runKey] ??= starting.run;
   try {
     breakOffIfDue(context?.[runKey]);
@@ -104,14 +129,14 @@ function stepOfZod4(this: unknown, check: Foreign, payload: Foreign, context: Fo
   }
 }
 
-function stepOfZod3(this: unknown, check: Foreign, input: Foreign): unknown {
+function stepOfZod3(this: unknown, check: Check, input: { parent: { common: Context } }): unknown {
   const { common } = input.parent;
   if (starting && starting.root === this && !(runKey in common)) {
     const { run } = starting;
     if (!run.isBrokenOff) run.issues = common.issues;
     common[runKey] = run;
     // This also reaches the parts that a lazy schema makes anew for each value.
-    common.contextualErrorMap ??= (_issue: unknown, { defaultError }: Foreign) => {
+    common.contextualErrorMap ??= (_issue: unknown, { defaultError }: Fields) => {
       breakOffIfDue(run);
       return { message: defaultError };
     };
@@ -120,20 +145,20 @@ function stepOfZod3(this: unknown, check: Foreign, input: Foreign): unknown {
   return check.call(this, input);
 }
 
-function stepOfValibot(this: Foreign, check: Foreign, dataset: unknown, config: Foreign): unknown {
+function stepOfValibot(this: Part, check: Check, dataset: unknown, config: Context): unknown {
   if (this?.async && runKey in config) {
-    breakOffIfDue(config[runKey].run);
-    return Promise.resolve(check.call(this, dataset, config)).catch(config[runKey].fail);
+    breakOffIfDue(config[runKey]);
+    return Promise.resolve(check.call(this, dataset, config)).catch(config[runKey]?.fail);
   }
   if (!starting || starting.root !== this || runKey in config)
     return check.call(this, dataset, config);
   const { run, endsAtIssue } = starting;
   const failure = Promise.withResolvers();
   // A list that is broken off drops the promises of its items, so they must never reject.
-  const fail = (error: unknown) => new Promise(() => failure.reject(error));
+  run.fail = (error) => new Promise(() => failure.reject(error));
   const result = check.call(this, dataset, {
     ...config,
-    [runKey]: { run, fail },
+    [runKey]: run,
     get abortEarly() {
       return endsAtIssue || run.mustStop() || config.abortEarly;
     },
@@ -142,18 +167,21 @@ function stepOfValibot(this: Foreign, check: Foreign, dataset: unknown, config: 
 }
 
 /** The switch is a getter of ArkType's context, which only a predicate gets to see. */
-function runArkType<Result>(root: Foreign, validate: () => Result): Result {
+function runArkType<Result>(root: Part, validate: () => Result): Result {
   // ArkType keeps every type for good, so each schema makes this one only once.
   if (!root[runKey])
     root.$?.type('unknown').narrow((_: unknown, value: unknown) =>
       Reflect.defineProperty(root, runKey, { value, configurable: true }),
     )(0);
-  let owner = root[runKey];
-  while (owner && !Object.hasOwn(owner, 'failFast')) owner = Object.getPrototypeOf(owner);
+  let owner = root[runKey] as object | undefined;
+  while (owner && !Object.hasOwn(owner, 'failFast')) owner = Object.getPrototypeOf(owner) as object;
   const original = owner && Object.getOwnPropertyDescriptor(owner, 'failFast');
-  if (!original?.get) return validate();
-  function get(this: Foreign): boolean {
-    return original.get.call(this) || (this.errN ?? this.currentErrorCount) > arkIssuesMax;
+  if (!owner || !original?.get) return validate();
+  function get(this: Fields): boolean {
+    return (
+      original?.get?.call(this) === true ||
+      Number(this.errN ?? this.currentErrorCount) > arkIssuesMax
+    );
   }
   Reflect.defineProperty(owner, 'failFast', { get });
   try {
