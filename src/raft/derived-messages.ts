@@ -1,29 +1,14 @@
 // All the ways in which a node may change a Raft message between two cores. Each gives a message
-// that the leader could have sent itself, so the receiver needs no rule for it.
+// that the leader could have sent itself, so the receiver needs no rule for it. None lowers a
+// commit index: whoever stores a membership change must know that the one before is committed.
 
+import { assert } from '../base/assert.ts';
 import type { RaftState } from './state.ts';
-import {
-  type AppendEntries,
-  type Entry,
-  type InstallSnapshot,
-  type LogIndex,
-  Role,
-} from './types.ts';
+import { type AppendEntries, type InstallSnapshot, Role } from './types.ts';
 
 /** An append with only its first entries. A follower commits no further than an append reaches. */
 export function shortenedAppend(message: AppendEntries, entryCount: number): AppendEntries {
   return { ...message, entries: message.entries.slice(0, entryCount) };
-}
-
-/** An append that tells no commit index above `index`. */
-export function withCommitAtMost(message: AppendEntries, index: LogIndex): AppendEntries {
-  return { ...message, leaderCommit: Math.min(message.leaderCommit, index) };
-}
-
-/** An append without entries that follows those of `message`, and only tells its commit index. */
-export function noticeAfter(message: AppendEntries): AppendEntries {
-  const { index, term } = message.entries.at(-1) as Entry;
-  return { ...message, prevLogIndex: index, prevLogTerm: term, entries: [] };
 }
 
 /** Whether `next` begins where the other append ends, in the same term. */
@@ -35,10 +20,10 @@ export function follows(
 }
 
 /** One append for two, of which the second `follows` the first. */
-export function joinedAppend(
-  first: AppendEntries,
-  { entries, leaderCommit }: AppendEntries,
-): AppendEntries {
+export function joinedAppend(first: AppendEntries, next: AppendEntries): AppendEntries {
+  const { entries, leaderCommit } = next;
+  assert(follows(next, first), 'only consecutive appends of one term are joined');
+  assert(leaderCommit >= first.leaderCommit, 'joining appends lowers no commit index');
   return { ...first, entries: first.entries.concat(entries), leaderCommit };
 }
 

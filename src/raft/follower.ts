@@ -3,11 +3,20 @@
 // timer, even if the append is rejected.
 
 import { setLeader } from './election.ts';
-import { appendToLog, commitTo, conflictHint, findConflict, matches, restoreLog } from './log.ts';
+import {
+  appendToLog,
+  commitTo,
+  conflictHint,
+  findConflict,
+  matches,
+  type RaftLog,
+  restoreLog,
+} from './log.ts';
 import { send } from './send.ts';
 import { adoptMembers, type RaftState } from './state.ts';
 import {
   type AppendEntries,
+  EntryKind,
   emptyConfState,
   type Heartbeat,
   type InstallSnapshot,
@@ -44,7 +53,20 @@ export function handleAppendEntries(state: RaftState, message: AppendEntries): v
   const matchIndex = prevLogIndex + entries.length;
   // After the last entry of this message, our log may still differ from the leader's.
   commitTo(log, Math.min(message.leaderCommit, matchIndex));
+  if (log.confChangeIndex > prevLogIndex && state.config.confChangeValidation)
+    commitEarlierChanges(log);
   acknowledge(state, from, matchIndex);
+}
+
+/**
+ * A leader appends a membership change only when the one before is committed, so the later change
+ * proves that. Leaders of releases 0.4.0 to 0.9.0 may send it with a lower commit index. This
+ * corrects them, as far as the uncommitted entries are in memory.
+ */
+function commitEarlierChanges(log: RaftLog): void {
+  const uncommitted = log.tail.slice(Math.max(0, log.commitIndex + 1 - log.tailFirstIndex));
+  const earlier = uncommitted.filter(({ kind }) => kind === EntryKind.confChange).at(-2);
+  if (earlier !== undefined) commitTo(log, earlier.index);
 }
 
 export function handleHeartbeat(state: RaftState, message: Heartbeat): void {

@@ -233,12 +233,13 @@ export function stepDown(raft: Raft): void {
 
 /**
  * Tells `transferee` to campaign, without waiting until it has the whole log. Only for a leader
- * that has just stepped down or is about to stop, and so serves no further read under its lease.
+ * that has just stepped down or is about to stop. It ends the lease, as any transfer does.
  *
  * @returns the message, because a replica that stops takes no further `Ready`
  */
 export function handOverAtOnce(raft: Raft, transferee: ReplicaId): TimeoutNow {
   recordInput(raft, { kind: 'handOverAtOnce', transferee });
+  raft.reads.isLeaseForfeited = true;
   const message = timeoutNow(raft, transferee);
   raft.config.trace?.({ type: 'sent', message });
   return message;

@@ -19,7 +19,7 @@ import type {
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { Raft } from '../../raft/input-recorder.ts';
-import { type LogIndex, type ReplicaId, Role } from '../../raft/types.ts';
+import { type LogIndex, type PeerMessage, type ReplicaId, Role } from '../../raft/types.ts';
 import type { StoreHome } from '../../services/instance.ts';
 import type { VirtualClock } from '../virtual-clock.ts';
 import type { Coverage } from './plan/coverage.ts';
@@ -113,6 +113,9 @@ export interface NodeProcess {
   readonly stalls: Map<PartitionId, number>;
   /** The index of the last snapshot that each partition has installed. */
   readonly restoredIndexes: Map<PartitionId, LogIndex>;
+  /** What its cores have sent, and how far their appends have reached with each commit index. */
+  readonly madeMessages: WeakSet<PeerMessage>;
+  readonly appendEnds: Map<string, LogIndex>;
   /** Resolved when the process is gone. */
   readonly end: Promise<void>;
   readonly onEnded: () => void;
@@ -131,9 +134,9 @@ export interface NodeProcess {
  * A moment of a replica at which a fault may strike. `elected`: it leads a new term. `fragile`: a
  * quorum has the entries that this leader inherited, but none of its own term (Figure 8).
  * `handingOver`: it begins a leadership transfer. `restored`: it has installed a snapshot and not
- * yet answered. `changeCommitted`: it has committed a change of the members, and no other replica
- * knows yet. `joint`: it has entered a joint configuration. `campaigning`: it has become a
- * candidate.
+ * yet answered. `changeAppended`: it leads, and has appended a change of the members.
+ * `changeCommitted`: it has committed one, and no other replica knows yet. `joint`: it has entered a
+ * joint configuration. `campaigning`: it has become a candidate.
  */
 export type FaultPoint =
   | 'campaigning'
@@ -141,6 +144,7 @@ export type FaultPoint =
   | 'fragile'
   | 'handingOver'
   | 'restored'
+  | 'changeAppended'
   | 'changeCommitted'
   | 'joint'
   | (typeof rangeMoments)[number];

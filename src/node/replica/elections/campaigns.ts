@@ -83,6 +83,7 @@ export function sendPreVotes(
   const { responses } = request;
   if (replicas.writer.busySinceMs === undefined || !responses.some(isGrantedPreVote))
     return request;
+  replicas.onShortcut?.('preVoteHurried', partition.id);
   for (const vote of responses.filter(isGrantedPreVote)) {
     if (vote.to === partition.raft.id) stepPartition(replicas, partition, vote);
     else sendMessage(replicas, partition, vote);

@@ -3,12 +3,10 @@
 // would have to wait for this node's state machine. So the partitions that have entries to apply
 // (`toApply`) may wait, in three ways:
 //
-// - A follower on which no caller waits is moved to `backlog.deferredPartitions` until
-// the running disk write
-//   ends.
+// - A follower on which no caller waits is moved to `backlog.deferredPartitions` until the running
+//   disk write ends.
 // - A large batch is postponed for a few turns.
-// - When the time budget
-// for applying is spent (`budget.pause` is set), timers and I/O get a turn
+// - When the time budget for applying is spent (`budget.pause` is set), timers and I/O get a turn
 //   before any partition continues.
 
 import { Role } from '../../../raft/types.ts';
@@ -19,16 +17,9 @@ import { isWriterBusy } from '../storage/queue.ts';
 import { guard, scheduleTurn } from '../turns.ts';
 
 /**
- * From this many entries on, a follower on which no caller waits applies them after the running
- * write, or at the next tick. So it acknowledges first, and applies while the leader does.
+ * The turns for which a large batch may wait. Replicas also wait after a leader has just told its
+ * followers of a commit (`isAnnounced`): HTTP/2 needs these turns to send.
  */
-const heldEntriesMin = 16;
-/**
- * From this many entries on, all replicas wait for a later turn, at most `postponedTurnsMax` times.
- * They also wait after a leader has just told its followers of a commit (`isAnnounced`): HTTP/2
- * needs these turns to send.
- */
-const postponedEntriesMin = 128;
 const postponedTurnsMax = 3;
 
 /**
@@ -39,6 +30,7 @@ const postponedTurnsMax = 3;
  */
 export function applyBacklog(replicas: Replicas, hasSent: boolean): boolean {
   const { toApply, backlog, budget } = replicas.turns;
+  const { heldEntriesMin, postponedEntriesMin } = replicas.thresholds;
   if (budget.pause !== undefined && toApply.size > 0) return false;
   if (backlog.deferredPartitions.size > 0 || backlog.entryCount >= heldEntriesMin)
     holdUnawaited(replicas);
@@ -62,12 +54,17 @@ export function applyBacklog(replicas: Replicas, hasSent: boolean): boolean {
 }
 
 /** Defers, until the running disk write ends, the partitions on which no caller waits. */
-function holdUnawaited({ turns, writer, node }: Replicas): void {
+function holdUnawaited({ turns, writer, node, onShortcut }: Replicas): void {
   const { toApply, backlog } = turns;
   if (writer.stage !== 'syncing' || backlog.isReleased || node.state !== 'running') return;
   if (backlog.deferredPartitions.size === 0) backlog.heldAtSync = writer.syncCount;
-  for (const partition of toApply.drain())
-    (isAwaited(partition) ? toApply : backlog.deferredPartitions).add(partition);
+  for (const partition of toApply.drain()) {
+    if (isAwaited(partition)) toApply.add(partition);
+    else {
+      backlog.deferredPartitions.add(partition);
+      onShortcut?.('applyDeferred', partition.id);
+    }
+  }
 }
 
 function isAwaited({ raft, proposals, reads }: Partition): boolean {

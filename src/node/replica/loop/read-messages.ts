@@ -17,6 +17,7 @@ export function tryStepForRead(
 ): boolean {
   const { turns, writer } = replicas;
   if (turns.isScheduled || !isOnlyForRead(partition, message)) return false;
+  replicas.onShortcut?.('readHurried', partition.id);
   guard(replicas, partition, () => {
     step(partition.raft, message);
     if (hasReady(partition.raft)) handOut(replicas, partition);

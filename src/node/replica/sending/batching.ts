@@ -1,21 +1,17 @@
 // Saves the followers of a busy leader work. An entry commits once a quorum has it, so the leader
 // sends each append at once only to the quickest followers that make a quorum with it. For the
 // other followers it holds the appends back, and joins them. Every so often a batch is "due": all
-// followers then get what was held, and learn the commit index. So the others sync, answer and
-// apply once for many writes. Likewise, a round of heartbeats that confirms reads goes only to the
-// quickest followers.
+// followers then get what was held. So the others sync, answer and apply once for many writes.
+// Likewise, a round of heartbeats that confirms reads goes only to the quickest followers.
 //
 // If the quorum is late, a timer sends what was held back, and whoever answers first counts as
 // quickest from then on. A "calling" follower, whose own callers wait for entries, gets every entry
 // at once, and is therefore preferred for the quorum (`calling-followers.ts`). To Raft, held
-// messages are late or lost, so safety does not depend on anything here.
+// messages are merely late. An append keeps its commit index, on which the safety of membership
+// changes depends.
 
-import {
-  follows,
-  joinedAppend,
-  noticeAfter,
-  withCommitAtMost,
-} from '../../../raft/derived-messages.ts';
+import { follows, joinedAppend } from '../../../raft/derived-messages.ts';
+import { quorumSize } from '../../../raft/quorum.ts';
 import type { RaftState } from '../../../raft/state.ts';
 import {
   type AppendEntries,
@@ -38,14 +34,8 @@ import {
 
 /** A message that is unanswered at two checks in a row goes to all followers. */
 const checkMs = 5;
-/** Appends that are further apart, or take longer to commit, are not held. */
-const gapMsMax = 10;
-/**
- * Batching begins after this many "close" appends, each within `gapMsMax` of the one before. A
- * longer pause only halves their count, so a single pause in a long burst does not end batching.
- */
-const closeAppendsMin = 32;
-const closeAppendsMax = 4 * closeAppendsMin;
+/** The count of close appends ends here, so that three pauses in a row end batching. */
+const closeAppendsMax = 128;
 /** The next append ends a batch of this age, or of so many appends or entries. */
 const batchMsMax = 20;
 const batchAppendsMax = 32;
@@ -66,6 +56,7 @@ export function noteBusyAppend(replicas: Replicas, partition: Partition): void {
   if (!mayHold(replicas, partition)) return;
   partition.batching ??= newBatching();
   const { batching, raft, pace } = partition;
+  const { gapMsMax, closeAppendsMin } = replicas.thresholds;
   const atMs = nowMs(replicas);
   const isClose = atMs - batching.appendedAtMs <= gapMsMax && (pace?.commitMs ?? 0) <= gapMsMax;
   batching.appendedAtMs = atMs;
@@ -84,7 +75,6 @@ export function noteBusyAppend(replicas: Replicas, partition: Partition): void {
   batching.isActive = true;
   batching.dueIndex = raft.log.lastIndex;
   batching.dueAtMs = atMs;
-  batching.dueCommitIndex = raft.log.commitIndex;
   batching.appendCount = 0;
   timeCallingFollowers(replicas, batching);
   scheduleHeldCheck(replicas, partition);
@@ -108,7 +98,7 @@ export function noteAwaitedBy(replicas: Replicas, partition: Partition, id: Repl
   const held = batching.appends.get(id);
   if (held === undefined) return;
   batching.appends.delete(id);
-  sendHeld(replicas, partition, held.message);
+  sendMessage(replicas, partition, held.message);
 }
 
 /** Sends the held appends of a partition, and holds no more until it is busy again. */
@@ -144,22 +134,17 @@ export function tryBatch(replicas: Replicas, partition: Partition, next: AppendE
   if (held !== undefined && follows(next, held.message) && held.bytes + bytes <= bytesMax) {
     if (held.message.entries.length > 0) message = joinedAppend(held.message, next);
     bytes += held.bytes;
+    replicas.onShortcut?.('appendsJoined', partition.id);
   } else if (held !== undefined) sendMessage(replicas, partition, held.message);
-  const { entries, leaderCommit } = message;
   const hasDueEntries = next.entries.length > 0 && next.prevLogIndex < batching.dueIndex;
   const isFollowerStalled = progress.state !== 'replicate' || progress.isPaused;
-  if (!hasDueEntries && !isFollowerStalled && bytes < bytesMax) {
-    // Hold an append that only tells the commit index, or whose follower the quorum does not need.
-    if (entries.length === 0 || batching.byMatch.indexOf(next.to) >= batching.neededCount) {
-      batching.appends.set(next.to, { message, bytes });
-      return true;
-    }
-    // This follower gets the entries now, but the new commit index only with the next batch.
-    if (leaderCommit > batching.dueCommitIndex) {
-      sendMessage(replicas, partition, withCommitAtMost(message, batching.dueCommitIndex));
-      batching.appends.set(next.to, { message: noticeAfter(message), bytes: 0 });
-      return true;
-    }
+  // Hold an append that only tells the commit index, or whose follower the quorum does not need.
+  const isNeeded =
+    message.entries.length > 0 && batching.byMatch.indexOf(next.to) < batching.neededCount;
+  if (!isNeeded && !hasDueEntries && !isFollowerStalled && bytes < bytesMax) {
+    batching.appends.set(next.to, { message, bytes });
+    replicas.onShortcut?.('appendHeld', partition.id);
+    return true;
   }
   batching.appends.delete(next.to);
   sendMessage(replicas, partition, message);
@@ -176,6 +161,7 @@ export function tryHoldRound(replicas: Replicas, partition: Partition, beat: Hea
   if (position < batching.neededCount || batching.confState !== raft.confState) return false;
   if (!mayHold(replicas, partition)) return false;
   batching.heartbeats.set(beat.to, beat);
+  replicas.onShortcut?.('roundHeld', partition.id);
   scheduleHeldCheck(replicas, partition);
   return true;
 }
@@ -225,7 +211,8 @@ function checkHeldMessages(replicas: Replicas): void {
   for (const partition of batches.holdingPartitions) {
     const { log, reads } = partition.raft;
     const batching = partition.batching as Batching;
-    if (nowMs(replicas) - batching.appendedAtMs > gapMsMax) endBatching(replicas, partition);
+    if (nowMs(replicas) - batching.appendedAtMs > replicas.thresholds.gapMsMax)
+      endBatching(replicas, partition);
     else if (log.commitIndex < batching.checkedIndex) {
       sendAppends(replicas, partition, batching);
       distrustCallingFollowers(batching);
@@ -242,19 +229,13 @@ function checkHeldMessages(replicas: Replicas): void {
 }
 
 function sendAppends(replicas: Replicas, partition: Partition, { appends }: Batching): void {
-  for (const { message } of appends.values()) sendHeld(replicas, partition, message);
+  for (const { message } of appends.values()) sendMessage(replicas, partition, message);
   appends.clear();
 }
 
 function sendHeartbeats(replicas: Replicas, partition: Partition, { heartbeats }: Batching): void {
-  for (const message of heartbeats.values()) sendHeld(replicas, partition, message);
+  for (const message of heartbeats.values()) sendMessage(replicas, partition, message);
   heartbeats.clear();
-}
-
-function sendHeld(replicas: Replicas, partition: Partition, held: AppendEntries | Heartbeat): void {
-  const { raft, stopError } = partition;
-  if (stopError === undefined && raft.role === Role.leader && raft.currentTerm === held.term)
-    sendMessage(replicas, partition, held);
 }
 
 /** Sorts by falling score. Equals keep their order, which says who was ahead last. */
@@ -284,7 +265,7 @@ function noteMembers({ id, confState }: RaftState, batching: Batching): void {
   const others = voters.filter((voter) => voter !== id);
   const isVoterInSimpleConfig = votersOutgoing.length === 0 && others.length < voters.length;
   batching.confState = confState;
-  batching.neededCount = isVoterInSimpleConfig ? Math.floor(voters.length / 2) : others.length;
+  batching.neededCount = isVoterInSimpleConfig ? quorumSize(voters.length) - 1 : others.length;
   for (const order of [batching.byMatch, batching.byRound]) order.splice(0, Infinity, ...others);
 }
 

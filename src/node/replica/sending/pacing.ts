@@ -37,20 +37,12 @@ import {
 import { timeAppend } from './distance.ts';
 
 /**
- * After this many appends, each within `streakGapTicks` of the one before, another one is expected.
- */
-const streakMin = 4;
-const streakGapTicks = 4;
-/**
  * A larger append ends a streak. The notice after it costs little in comparison, and lets followers
  * apply while the leader does.
  */
 const streakEntriesMax = 256;
 const heldTicksMax = 2;
-/** From this `recentAppendCount` on, a node is busy: 40 appends a second with the default ticks. */
-const busyAppendsMin = 4;
-/** With more partitions awake, each sends at most `sparseHeartbeats` per election timeout. */
-const denseAwakeMax = 64;
+/** Heartbeats per election timeout, on a node with many partitions that are awake. */
 const sparseHeartbeats = 5;
 
 /**
@@ -67,6 +59,7 @@ export function noteAppended(
 ): void {
   partition.pace ??= newPace();
   const { pace } = partition;
+  const { streakMin, streakGapTicks } = replicas.thresholds;
   if (pace.appendedAtTick !== replicas.node.tickCount) timeAppend(replicas, partition, pace);
   const isClose = replicas.node.tickCount - pace.appendedAtTick <= streakGapTicks;
   pace.streak =
@@ -105,16 +98,16 @@ export function sendPaced(replicas: Replicas, partition: Partition, message: Pee
   } else if (message.type === 'heartbeat') {
     // A heartbeat that confirms reads may be held back from followers that the quorum does not
     // need.
-    const isLeftOut = message.readRound === undefined ? isHeartbeatOmitted : tryHoldRound;
-    if (isLeftOut(replicas, partition, message)) return;
+    if (message.readRound !== undefined && tryHoldRound(replicas, partition, message)) return;
+    if (message.readRound === undefined && isHeartbeatOmitted(replicas, partition, message))
+      return replicas.onShortcut?.('heartbeatOmitted', partition.id);
   } else if (message.type === 'readIndexResponse') {
     const { reads } = partition.raft;
     // If a quorum has confirmed a read in this tick, note which followers were the quickest.
     if (reads.confirmedTick === reads.leaderTicks) noteRoundConfirmed(replicas, partition);
     noteReader(replicas, partition, message.to);
   } else if (message.type !== 'heartbeatResponse' && message.type !== 'readIndex') {
-    endBatching(replicas, partition);
-    sendNotices(replicas, partition);
+    sendHeldAppends(replicas, partition);
   }
   sendMessage(replicas, partition, message);
 }
@@ -130,16 +123,18 @@ function sendProbe(replicas: Replicas, partition: Partition, message: AppendEntr
   const last = partition.probes.get(to);
   const isRepeated = last?.term === term && last.index === index;
   partition.probes.set(to, { term, index });
+  if (isRepeated) replicas.onShortcut?.('appendShortened', partition.id);
   sendMessage(replicas, partition, isRepeated ? shortenedAppend(message, 0) : message);
 }
 
 function tryHoldNotice(replicas: Replicas, partition: Partition, message: AppendEntries): boolean {
   const { pace, raft } = partition;
-  if (pace === undefined) return false;
-  if (message.entries.length > 0 || pace.streak < streakMin || replicas.node.state !== 'running')
+  if (pace === undefined || message.entries.length > 0) return false;
+  if (pace.streak < replicas.thresholds.streakMin || replicas.node.state !== 'running')
     return false;
   if (raft.log.appliedIndex < pace.awaitedIndex || !isReplicating(partition, message)) return false;
   pace.heldNotices.push(message);
+  replicas.onShortcut?.('noticeHeld', partition.id);
   if (!pace.isListed) replicas.pacing.holdingPartitions.push(partition);
   pace.isListed = true;
   replicas.pacing.heldInTurn = replicas.turns.count;
@@ -171,9 +166,9 @@ function sparsePeriod({ settings }: Replicas): number {
   return Math.max(1, Math.floor(electionTicks / sparseHeartbeats / heartbeatTicks));
 }
 
-function thinsOutHeartbeats({ turns, settings }: Replicas): boolean {
+function thinsOutHeartbeats({ turns, settings, thresholds }: Replicas): boolean {
   const hasEnoughHeartbeats = settings.electionTicks >= sparseHeartbeats * settings.heartbeatTicks;
-  return hasEnoughHeartbeats && turns.tickedPartitions.size > denseAwakeMax;
+  return hasEnoughHeartbeats && turns.tickedPartitions.size > thresholds.denseAwakeMax;
 }
 
 function isHeartbeatOmitted(replicas: Replicas, partition: Partition, message: Heartbeat): boolean {
@@ -238,12 +233,17 @@ export function tryAnnounceCommit(
 ): boolean {
   const { raft } = partition;
   if (raft.role !== Role.leader || raft.progress.size === 1) return false;
-  const isBusy = replicas.pacing.recentAppendCount >= busyAppendsMin;
+  const isBusy = replicas.pacing.recentAppendCount >= replicas.thresholds.busyAppendsMin;
   const hasStalled = rememberedScale(replicas, replicas.ownStalls.last) > 1;
   if (isBusy && firstTerm === raft.currentTerm && !hasStalled) return false;
+  sendHeldAppends(replicas, partition);
+  return true;
+}
+
+/** Sends the entries and commit notices that are held back for any follower. */
+export function sendHeldAppends(replicas: Replicas, partition: Partition): void {
   endBatching(replicas, partition);
   sendNotices(replicas, partition);
-  return true;
 }
 
 function sendNotices(replicas: Replicas, partition: Partition): void {

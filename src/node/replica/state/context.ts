@@ -25,6 +25,7 @@ import type { Batches } from './sending/batching.ts';
 import { newPacing, type Pacing } from './sending/pacing.ts';
 import { newServiceSteps, type ServiceSteps } from './services/steps.ts';
 import { newSessionWork, type SessionWork } from './sessions.ts';
+import { type Shortcut, type Thresholds, usualThresholds } from './shortcuts.ts';
 import { newSkips, type Skips } from './skips.ts';
 import type { NodeQuiet } from './sleep.ts';
 import {
@@ -108,6 +109,9 @@ export interface Replicas extends Shared {
    * @owner replica/replicas
    */
   readonly partitions: Map<PartitionId, Partition>;
+  /** Only the simulator replaces these two. */
+  readonly thresholds: Thresholds;
+  readonly onShortcut: ((shortcut: Shortcut, partitionId: PartitionId) => void) | undefined;
   /** The work that the main loop and the tick timer have to do. */
   readonly turns: Turns;
   /** Partitions that wait for their turn to campaign, each once. @owner replica/elections */
@@ -164,6 +168,8 @@ export function newReplicas(
     ...shared,
     ...dependencies,
     partitions: new Map(),
+    thresholds: usualThresholds,
+    onShortcut: undefined,
     turns: newTurns(shared.settings.clock),
     campaigners: [],
     quiescence: { pulseExchanges: new Map() },

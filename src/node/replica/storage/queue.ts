@@ -51,7 +51,10 @@ export function enqueueAppend(
   noteTimestamps(replicas.time, entries);
   const wasLazy = partition.storage.lazyHardState !== undefined;
   const hardStateToWrite = hardState && promiseOf(partition, hardState, request.mustKeepCommit);
-  if (hardStateToWrite !== hardState && !wasLazy) replicas.writer.withLazyHardState.add(partition);
+  if (hardStateToWrite !== hardState && !wasLazy) {
+    replicas.writer.withLazyHardState.add(partition);
+    replicas.onShortcut?.('commitStoredLazily', partition.id);
+  }
   if (hardStateToWrite === undefined && !request.mustSync && responses.length === 0) return;
   const write = partitionWrite(partition.id, {
     hardState: hardStateToWrite,

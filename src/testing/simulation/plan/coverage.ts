@@ -2,6 +2,34 @@
 // reaches them proves nothing, so each fault profile lists ("promises") some of these states, and a
 // long run that misses one fails.
 
+import type { Shortcut } from '../../../node/replica/state/shortcuts.ts';
+
+const shortcuts: Readonly<Record<Shortcut, string>> = {
+  appendHeld: 'an append was held back',
+  appendsJoined: 'two appends were joined',
+  appendShortened: 'a repeated probe was sent without its entries',
+  noticeHeld: 'a commit notice was held back',
+  roundHeld: 'only a quorum was asked to confirm a read',
+  heartbeatOmitted: 'a heartbeat was omitted',
+  ackOmitted: 'a repeated acknowledgement was omitted',
+  commitStoredLazily: 'a commit index was not stored at once',
+  applyDeferred: 'a follower put off applying',
+  turnHurried: 'a turn began without waiting for input',
+  readHurried: 'a message of a read was handled without a turn',
+  preVoteHurried: 'a pre-vote did not wait for the disk',
+};
+
+type ShortcutState = `${Shortcut}In${'Joint' | 'Snapshot' | 'Transfer'}`;
+
+/** Each shortcut of the node, in each situation that could break its premise. */
+export const shortcutStates = Object.fromEntries(
+  Object.entries(shortcuts).flatMap(([name, says]) => [
+    [`${name}InJoint`, `${says} in a joint configuration`],
+    [`${name}InSnapshot`, `${says} while a snapshot was sent`],
+    [`${name}InTransfer`, `${says} during a transfer of leadership`],
+  ]),
+) as Readonly<Record<ShortcutState, string>>;
+
 /** States of partitions that change. */
 export const rangeStates = {
   partitionCreated: 'a partition without keys was created',
@@ -107,6 +135,7 @@ const clusterStates = {
   transferAborted: 'a transfer of leadership was given up',
   jointConfiguration: 'a joint configuration was entered',
   jointAtCrash: 'a replica crashed in a joint configuration',
+  lostInChange: 'a node stayed down from a moment of a membership change, a split or a merge',
   leaderRemoved: 'a leader was removed from its own partition',
   learnerPromoted: 'a learner became a voter',
   changeForwarded: 'a node that did not lead passed a change of the members on',
@@ -162,6 +191,7 @@ const clusterStates = {
 /** A situation in which Raft systems tend to go wrong. A run counts how often it reaches each. */
 export type CoverageState =
   | keyof typeof clusterStates
+  | ShortcutState
   | keyof typeof fleetStates
   | keyof typeof standbyStates
   | keyof typeof rangeStates
@@ -171,6 +201,7 @@ export type CoverageState =
 /** Interesting states, and what each one is. */
 export const coverageStates: Readonly<Record<CoverageState, string>> = {
   ...clusterStates,
+  ...shortcutStates,
   ...fleetStates,
   ...standbyStates,
   ...rangeStates,
@@ -194,7 +225,7 @@ export function coverageText(coverage: Coverage, promised: readonly CoverageStat
   return (Object.entries(coverageStates) as [CoverageState, string][])
     .map(([state, says]) => {
       const mark = promised.includes(state) ? (coverage[state] === 0 ? '!' : '*') : ' ';
-      return `${String(coverage[state]).padStart(9)} ${mark} ${state.padEnd(25)} ${says}`;
+      return `${String(coverage[state]).padStart(9)} ${mark} ${state.padEnd(28)} ${says}`;
     })
     .join('\n');
 }

@@ -23,9 +23,11 @@ import { checkComparisonEvent } from '../checks/comparison.ts';
 import { checkRemoved } from '../checks/fleet.ts';
 import { siteOptions } from '../checks/placement.ts';
 import { checkMaps } from '../checks/ranges.ts';
+import { countShortcut, noteMade } from '../checks/shortcuts.ts';
 import type { CoverageState } from '../plan/coverage.ts';
 import { oneOf, randomStreamOf } from '../plan/options.ts';
 import { drawnPriority } from '../plan/regions.ts';
+import { drawnThresholds } from '../plan/thresholds.ts';
 import type { CrashKind } from '../platform/disk.ts';
 import { crashMachineStore } from '../platform/machine-store.ts';
 import { processClock } from '../platform/process-clock.ts';
@@ -69,6 +71,8 @@ export function startProcess(world: World, host: Host): void {
     stalls: new Map(),
     sleepingPartitions: new Set(),
     restoredIndexes: new Map(),
+    madeMessages: new WeakSet(),
+    appendEnds: new Map(),
     end,
     onEnded,
     diskFailuresBefore: host.disk.failureCount,
@@ -129,6 +133,11 @@ async function openProcess(world: World, nodeProcess: NodeProcess): Promise<void
     },
     nodeOf,
     (partitionId, event) => onTraceEvent(world, nodeProcess, partitionId, event),
+    ({ replicas }) =>
+      Object.assign(replicas, {
+        thresholds: drawnThresholds(world.settings.seed),
+        onShortcut: countShortcut.bind(undefined, world),
+      }),
   );
   world.storeHomes.push(layers.settings.storeHome);
   if (clock.isDead) return;
@@ -421,6 +430,8 @@ function onTraceEvent(
   const where = { nodeId: nodeProcess.host.nodeId, partitionId };
   switch (event.type) {
     case 'sent':
+      if ('to' in event.message) noteMade(nodeProcess, partitionId, event.message);
+      return;
     case 'received':
       return;
     case 'snapshotRestored':

@@ -13,12 +13,13 @@ import { must } from '../../../base/assert.ts';
 import { messageOf } from '../../../base/thrown.ts';
 import type { Frame, NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { termAt } from '../../../raft/log.ts';
+import { type LogPosition, termAt } from '../../../raft/log.ts';
 import { votersOf } from '../../../raft/membership.ts';
 import { quorumIndex } from '../../../raft/quorum.ts';
 import { checkInvariants } from '../../../raft/raft.ts';
 import type { RaftState } from '../../../raft/state.ts';
 import {
+  EntryKind,
   type LogIndex,
   type PeerMessage,
   payloadOf,
@@ -28,7 +29,7 @@ import {
 } from '../../../raft/types.ts';
 import type { Coverage } from '../plan/coverage.ts';
 import { type AppliedOrder, newAppliedOrder } from './applied-order.ts';
-import { type DurableView, durableTerm, holdsDurably } from './durable-view.ts';
+import { type DurableView, durableTerm, holdsDurably, storedCommitIndex } from './durable-view.ts';
 import { ViolationError } from './violation.ts';
 
 /** What is known of one partition, over all replicas and all processes. */
@@ -42,6 +43,8 @@ interface PartitionRecord {
   readonly committedTerms: Map<LogIndex, { readonly term: Term; readonly inTerm: Term }>;
   /** Previous term and checksum of every entry that any log had, by index and term. */
   readonly entries: Map<LogIndex, Map<Term, { readonly previousTerm: Term; readonly crc: number }>>;
+  /** The positions of the membership changes among those entries. */
+  readonly changes: LogPosition[];
   highestCommit: LogIndex;
   readonly order: AppliedOrder;
 }
@@ -104,6 +107,7 @@ export function partitionRecord(safety: Safety, partitionId: PartitionId): Parti
       votes: new Map(),
       committedTerms: new Map(),
       entries: new Map(),
+      changes: [],
       highestCommit: 0,
       order: newAppliedOrder(partitionId),
     };
@@ -172,6 +176,7 @@ export function checkReplica(
     );
   }
   checkMatchesHardState(replica);
+  checkStoredChanges(replica);
   if (raft.role === Role.leader) checkLeader(replica);
   if (!isCommitSame) checkCommit(replica);
   const hasSteppedDown = watch.role === Role.leader && raft.role !== Role.leader;
@@ -201,6 +206,26 @@ function checkMatchesHardState({ safety, record, watch, raft }: Replica): void {
   );
 }
 
+/**
+ * A change takes effect when it is applied. A replica that is two changes behind could join a quorum
+ * that shares no voter with a present one, so this is checked before any damage is done.
+ */
+function checkStoredChanges({ safety, record, watch }: Replica): void {
+  const { partitionId, changes } = record;
+  const view = safety.durableViewOf(watch.nodeId);
+  const commitIndex = storedCommitIndex(view, partitionId);
+  const open = changes.filter(
+    (change) =>
+      change.index > commitIndex && holdsDurably(view.partitions.get(partitionId), change),
+  );
+  if (open.length < 2) return;
+  throw new ViolationError(
+    'Whoever stores a membership change knows that the one before is committed',
+    `the disk of ${watch.nodeId} has the changes ${open.map(({ index }) => index).join(', ')}, and the commit index ${commitIndex}`,
+    partitionId,
+  );
+}
+
 /** Log matching: entries with the same index and term are equal, and so are their predecessors. */
 function checkLog({ safety, record, watch, raft }: Replica): void {
   const { log } = raft;
@@ -214,6 +239,8 @@ function checkLog({ safety, record, watch, raft }: Replica): void {
     if (watch.verified.get(index) === term && watch.verified.get(index - 1) === previousTerm) break;
     watch.verified.set(index, term);
     const entry = log.tail[index - log.tailFirstIndex];
+    if (entry?.kind === EntryKind.confChange && !record.entries.get(index)?.has(term))
+      record.changes.push({ index, term });
     checkEntry(
       record,
       { index, term, previousTerm, nodeId: watch.nodeId },

@@ -21,6 +21,7 @@ import { atNextFaultPoint } from '../faults/moments.ts';
 import { faultStarters, throttleClients } from '../faults/trials/degraded.ts';
 import { hasQuorumAmong, stayingProcesses } from '../faults/trials/health.ts';
 import { beginTrial } from '../faults/trials/trials.ts';
+import type { FaultKind } from '../plan/fault-kinds.ts';
 import { anyOf, oneOf, randomStreamOf } from '../plan/options.ts';
 import { healthyLink } from '../platform/network.ts';
 import { endProcess, restartProcess } from '../processes/node-processes.ts';
@@ -172,8 +173,9 @@ async function strikeCandidate(
   return victim;
 }
 
-function beginQuietTrial(world: World): Trial {
-  const trial = beginTrial(world, []);
+/** Ends all faults but `allowed`, and keeps the clients from overloading the cluster. */
+export function beginQuietTrial(world: World, allowed: readonly FaultKind[] = []): Trial {
+  const trial = beginTrial(world, allowed);
   throttleClients(world, trial);
   return trial;
 }
@@ -199,7 +201,7 @@ async function slowDown(world: World, random: Random): Promise<void> {
 }
 
 /** Waits for the slow writes that are still running, and for lost connections. */
-async function becomesHealthy(world: World): Promise<boolean> {
+export async function becomesHealthy(world: World): Promise<boolean> {
   // A slow write that has only just begun looks like a quick one.
   await run(world, world.settings.electionMs / 2);
   for (let count = 0; count < 4 * patienceElections; count++) {
@@ -258,7 +260,7 @@ function leaderProblem(
 }
 
 /** The members other than the victim, provided that they are well and all hear each other. */
-function healthyProcesses(world: World, victim: NodeProcess | undefined): NodeProcess[] {
+export function healthyProcesses(world: World, victim: NodeProcess | undefined): NodeProcess[] {
   const hears = ({ layers }: NodeProcess, { host }: NodeProcess): boolean =>
     layers?.replicas.quiescence.pulseExchanges.get(host.replicaId)?.state === 'up';
   const running = stayingProcesses(world).filter((each) => each !== victim);

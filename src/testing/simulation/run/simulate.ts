@@ -31,8 +31,10 @@ import { explainViolation } from '../checks/determinism.ts';
 import { checkMaySend } from '../checks/fleet.ts';
 import { checkHistory } from '../checks/history.ts';
 import { checkOutcomes, checkRecording } from '../checks/outcome.ts';
+import { checkUnfalsified } from '../checks/shortcuts.ts';
 import { type Clients, newClients, runClient, sendBurst } from '../clients/clients.ts';
 import { keyValueMachine } from '../clients/key-value-workload.ts';
+import { streamAtFaultPoints } from '../clients/streams.ts';
 import { injectFault, powerLossBehindSplit } from '../faults/faults.ts';
 import { splitFounders } from '../faults/fleet-changes.ts';
 import { runOperator } from '../faults/fleet-operator.ts';
@@ -70,6 +72,7 @@ import {
 } from '../world.ts';
 import { heal, run } from './end-of-faults.ts';
 import { expectFailover } from './failover.ts';
+import { expectProgressInChanges } from './loss-in-change.ts';
 import { violationReport } from './report.ts';
 import { checkAfterStep } from './step-checks.ts';
 
@@ -103,7 +106,7 @@ export interface SimulationResult {
 
 /** Further options for the library's own runs, such as those with an `ActiveModel`. */
 export interface ModelOptions {
-  /** After the planned faults, `expectFailover` checks how soon there are leaders. */
+  /** After the planned faults, nodes are lost, and the others must go on without them. */
   readonly endsWithFailover?: boolean;
   readonly activeModel?: (world: World, clients: Clients) => ActiveModel;
   /** The real event loop gets a turn after every step. */
@@ -139,7 +142,10 @@ async function simulateAny(
   let isHistoryChecked: boolean | undefined;
   try {
     await runFaultPhase(world, clients, { faults, workload });
-    if (options.endsWithFailover) await expectFailover(world);
+    if (options.endsWithFailover) {
+      await expectFailover(world);
+      await expectProgressInChanges(world);
+    }
     await heal(world, clients);
     checkRecording(world);
     const { model } = options;
@@ -241,6 +247,9 @@ async function runFaultPhase(
   for (let client = 0; client < clientCount; client++) {
     runClient(world, clients, parts.workload, client).catch(failRun(world));
   }
+  // A model has callers of its own, and a limit on the operations must hold.
+  if (world.activeModel === undefined && settings.operationsMax === Infinity)
+    streamAtFaultPoints(world);
   await run(world, settings.durationMs);
   // A trial (a long fault under which progress is checked) may need more time for its verdict.
   while (world.trial?.isVerdictPending) await run(world, settings.electionMs);
@@ -317,7 +326,9 @@ function newWorld(
     onSend: (from, _to, frame) => {
       try {
         checkMaySend(hostOf(world, from));
-        checkSent(safety, from, frame, (id) => raftOf(hosts.get(from)?.nodeProcess, id));
+        const { nodeProcess } = hostOf(world, from);
+        checkSent(safety, from, frame, (id) => raftOf(nodeProcess, id));
+        if (nodeProcess !== undefined) checkUnfalsified(nodeProcess, frame);
       } catch (error) {
         // If the violation were thrown, the sending node would treat it as its own failure.
         world.violation ??= asViolation(error);

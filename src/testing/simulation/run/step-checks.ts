@@ -112,6 +112,8 @@ function checkProcess(world: World, nodeProcess: NodeProcess): void {
     }
     if (raft.reads.leaderTicks !== watch.leaderTicks) checkStandstill(id, watch, raft);
     const wasLeader = watch.role === Role.leader && watch.term === raft.currentTerm;
+    if (wasLeader && raft.pendingConfChangeIndex > watch.lastIndex)
+      announceFaultPoint(world, 'changeAppended', id, nodeProcess);
     const isChanged = checkReplica(world.safety, id, watch, raft);
     if (isChanged) watch.isInheriting = isInheriting(raft);
     if (raft.role === Role.leader && (isChanged || watch.isInheriting)) {

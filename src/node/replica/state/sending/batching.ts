@@ -41,8 +41,6 @@ export interface Batching {
   dueAtMs: number;
   /** How long that batch took to commit; undefined until it has. */
   dueTookMs: number | undefined;
-  /** The commit index when that batch was sent, which followers keep until the next batch. */
-  dueCommitIndex: LogIndex;
   /** Appends since then. */
   appendCount: number;
   /** What was not sent yet, by follower. */
@@ -82,7 +80,6 @@ export function newBatching(): Batching {
     dueIndex: 0,
     dueAtMs: 0,
     dueTookMs: undefined,
-    dueCommitIndex: 0,
     appendCount: 0,
     appends: new Map(),
     heartbeats: new Map(),
