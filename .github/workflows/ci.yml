@@ -65,6 +65,7 @@ jobs:
           - compiler
           - node-22
           - node-26
+          - search
           - accidents
           - tabs
           - next-app

@@ -49,7 +49,7 @@ export function tickElection(state: RaftState): void {
 /** Whether the next tick ends the election timeout of a replica that may campaign. */
 export function isCampaignDue(state: RaftState): boolean {
   if (state.electionElapsed + 1 < campaignTicks(state)) return false;
-  return state.role !== Role.leader && state.config.priority > 0 && isPromotable(state);
+  return state.role !== Role.leader && isPromotable(state);
 }
 
 /**
@@ -158,6 +158,8 @@ function requestVote(state: RaftState, to: ReplicaId, term: Term, kind: Campaign
     lastLogIndex: state.log.lastIndex,
     lastLogTerm: lastTerm(state.log),
     leadershipTransfer: kind === 'transfer',
+    commitIndex: state.log.commitIndex,
+    commitTerm: commitTermOf(state),
   });
 }
 
@@ -167,7 +169,8 @@ function requestVote(state: RaftState, to: ReplicaId, term: Term, kind: Campaign
  * before they have applied it.
  */
 export function handleRequestVote(state: RaftState, message: RequestVote): void {
-  const { from, term, preVote } = message;
+  const { from, term, preVote, commitIndex = 0, commitTerm = 0 } = message;
+  learnCommitted(state, { index: commitIndex, term: commitTerm });
   const isFreeToVote = state.votedFor === undefined && state.leader === undefined;
   const isEarlyPreVote = preVote && term > state.currentTerm;
   const canVote = state.votedFor === from || isFreeToVote || isEarlyPreVote;
@@ -204,8 +207,12 @@ export function sendVote(
     lastLogIndex: log.lastIndex,
     lastLogTerm: lastTerm(log),
     commitIndex: log.commitIndex,
-    commitTerm: must(termAt(log, log.commitIndex), 'the commit index is in the log'),
+    commitTerm: commitTermOf(state),
   });
+}
+
+function commitTermOf({ log }: RaftState): Term {
+  return must(termAt(log, log.commitIndex), 'the commit index is in the log');
 }
 
 /** Counts a vote of the current campaign. */
@@ -237,10 +244,12 @@ export function handleRequestVoteResponse(state: RaftState, message: RequestVote
 }
 
 /**
- * Learns the commit index from a voter. Without this, a group could stay leaderless for ever after
- * a removal. The removed replicas know that the removal is committed, so they do not campaign. The
- * remaining replicas do not know, so they need the votes of the removed ones, which refuse
- * candidates with shorter logs.
+ * Learns the commit index from the other side of a vote. Without this, a group could stay
+ * leaderless for ever after a membership change, because the replica with the longest log does not
+ * campaign:
+ *
+ * - It knows of its removal. The others do not, so they need its vote.
+ * - It does not know of its promotion. The others do, so they need its vote.
  */
 function learnCommitted(state: RaftState, known: LogPosition): void {
   const { log } = state;
@@ -357,7 +366,7 @@ function reset(state: RaftState, term: Term): void {
 
 function drawElectionTicks(state: RaftState): void {
   const { electionTicks, priority, random } = state.config;
-  const extraTimeouts = priority === 0 ? 0 : priorityMax - priority;
+  const extraTimeouts = priorityMax - priority;
   state.randomizedElectionTicks = electionTicks * (1 + extraTimeouts) + random.below(electionTicks);
 }
 

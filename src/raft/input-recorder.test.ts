@@ -282,7 +282,7 @@ describe('a recording is bounded', () => {
   });
 
   it('in repetitions, so that a replay has an end', () => {
-    const state = open(bytesMax, { optionsOf: { 1: { priority: 0 } } });
+    const state = open(bytesMax, { voters: [2, 3], learners: [1] });
     for (let i = 0; i < 1_100_000; i++) tick(state);
     assert.ok(recordingOf(state).older !== undefined);
     const { cycles } = must(recordOf(state), 'the core is recorded');

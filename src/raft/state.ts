@@ -80,8 +80,7 @@ export interface RaftConfig {
   readonly stepDownOnRemoval: boolean;
   /**
    * Election priority, 0 … `priorityMax`. Each step below the maximum lengthens the election
-   * timeout by `electionTicks`. A replica with priority 0 campaigns only when leadership is
-   * transferred to it.
+   * timeout by `electionTicks`.
    */
   readonly priority: number;
   readonly trace: ((event: TraceEvent) => void) | undefined;

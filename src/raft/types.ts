@@ -182,6 +182,9 @@ export interface RequestVote extends Envelope {
   readonly lastLogTerm: Term;
   /** The leader asked for this campaign (thesis 3.10), so voters need not remain loyal to it. */
   readonly leadershipTransfer: boolean;
+  /** The candidate's commit index, and that entry's term. Releases before 0.10.0 send neither. */
+  readonly commitIndex?: LogIndex | undefined;
+  readonly commitTerm?: Term | undefined;
 }
 
 /** The vote, and the state of the voter's log. */

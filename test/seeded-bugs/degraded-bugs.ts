@@ -33,11 +33,11 @@ export const degradedBugs: readonly SeededBug[] = [
   },
   {
     id: 'priority-0-never-stands-in',
-    says: 'A replica of priority 0 does not campaign although no other can win.',
+    says: 'A replica of priority 0 waits for its timeout although no other can win.',
     profile: 'regions',
     seed: 1,
     test: 'test/node/distance/priorities.test.ts',
-    places: [{ function: 'tickStandIns', change: { returns: 'undefined' } }],
+    places: [{ function: 'campaignIfNeeded', change: { returns: 'undefined' } }],
   },
   {
     id: 'slow-peers-look-well',

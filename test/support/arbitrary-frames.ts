@@ -73,6 +73,8 @@ export const messages: { readonly [Type in PeerMessageType]: fc.Arbitrary<PeerMe
     lastLogIndex: number,
     lastLogTerm: number,
     leadershipTransfer: fc.boolean(),
+    commitIndex: fc.option(number, { nil: undefined }),
+    commitTerm: fc.option(number, { nil: undefined }),
   }),
   requestVoteResponse: fc.record({
     type: fc.constant('requestVoteResponse'),

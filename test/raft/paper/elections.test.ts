@@ -353,10 +353,14 @@ describe('priority', () => {
     assert.ok(third >= 30 && third < 40, `${third}`);
   });
 
-  it('zero never campaigns by itself, but votes and counts', () => {
+  it('zero campaigns last', () => {
     const cluster = newCluster({ voters: [1, 2], optionsOf: { 2: { priority: 0 } } });
-    tickOne(cluster, 2, 200);
-    assert.equal(stateOf(cluster, 2).role, 'follower');
+    const ticks = ticksToCampaign(cluster, 2);
+    assert.ok(ticks >= 40 && ticks < 50, `${ticks}`);
+  });
+
+  it('zero votes and counts', () => {
+    const cluster = newCluster({ voters: [1, 2], optionsOf: { 2: { priority: 0 } } });
     elect(cluster, 1);
     assert.equal(stateOf(cluster, 1).log.commitIndex, 2);
   });

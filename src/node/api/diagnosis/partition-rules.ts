@@ -153,7 +153,7 @@ function leaderlessSymptoms(
       partitionId,
       summary: 'no leader is known in',
       evidence: () => `none for ${durationText(forMs)}; ${listed(running.map(stateOf))}`,
-      nextStep: `Compare \`kommander explain ${partitionId}\` at each voter. One of them needs an electionPriority above 0. The election timeout grows while nodes stall or requests for votes are unanswered. If disks or network stay this slow, raise the option electionTicks (--election-ticks) on all nodes.`,
+      nextStep: `Compare \`kommander explain ${partitionId}\` at each voter. The election timeout grows while nodes stall or requests for votes are unanswered. If disks or network stay this slow, raise the option electionTicks (--election-ticks) on all nodes.`,
     },
   ];
 }

@@ -2,18 +2,21 @@
 // voter of another priority can store entries, and keeps up with applying them.
 
 import { nothing } from '../../../base/codec.ts';
+import { hasCommittedInTerm } from '../../../raft/read-index.ts';
 import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
 import { callInBackground, type Topic } from '../../peers/index.ts';
 import { limitsIn } from '../../shared/index.ts';
 import { transfersMax, tryTransfer } from '../leadership/handing-over.ts';
 import { lastResortNotice, type Notice } from '../leadership/last-resort.ts';
-import { pauseTicksAfter } from '../leadership/stand-in.ts';
 import { priorityOf } from '../leadership/successors.ts';
 import { isLeading } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { LastResort } from '../state/leadership.ts';
 import type { Partition } from '../state/partition.ts';
 import { progressTopic } from './surveys.ts';
+
+/** Writes wait during a transfer, so the time between two doubles up to so many timeouts. */
+const pauseElectionsMax = 64;
 
 export const lastResortTopic: Topic<Notice, void, Replicas> = {
   ...lastResortNotice,
@@ -26,18 +29,29 @@ export const lastResortTopic: Topic<Notice, void, Replicas> = {
       term,
       dueTick,
       offerCount: 0,
+      isUrgent: false,
       index: partition.raft.log.commitIndex,
     });
   },
 };
 
+/** Called on a node of priority 0 when the role of a replica has changed. */
+export function noteOwnElection(replicas: Replicas, partition: Partition): void {
+  const { currentTerm: term, log } = partition.raft;
+  if (!isLeading(replicas, partition) || term === partition.leadership.transferredTerm) return;
+  const resort = { term, dueTick: 0, offerCount: 0, isUrgent: true, index: log.commitIndex };
+  replicas.lastResorts.set(partition, resort);
+}
+
 /** Called at every tick. All partitions have their turn together, to share the calls. */
 export function tickLastResorts(replicas: Replicas): void {
   const { lastResorts, node, partitions, settings } = replicas;
-  if (node.tickCount % (2 * settings.electionTicks) !== 0) return;
+  const isTurn = node.tickCount % (2 * settings.electionTicks) === 0;
   const due: [Partition, LastResort][] = [];
   for (const [partition, resort] of lastResorts) {
-    if (node.tickCount < resort.dueTick) continue;
+    const isDue = isTurn || (resort.isUrgent && hasCommittedInTerm(partition.raft));
+    if (!isDue || node.tickCount < resort.dueTick) continue;
+    resort.isUrgent = false;
     const isCurrent = partitions.get(partition.id) === partition && isLeading(replicas, partition);
     if (!isCurrent || partition.raft.currentTerm !== resort.term) lastResorts.delete(partition);
     else if (node.tickCount >= partition.leadership.returnTick) due.push([partition, resort]);
@@ -65,8 +79,9 @@ async function offer(replicas: Replicas, due: readonly [Partition, LastResort][]
     resort.offerCount += 1;
     // The pause outlasts the term, for a voter may look fit and hand the leadership back each time.
     leadership.returnCount += 1;
+    const pauseElections = Math.min(2 ** leadership.returnCount, pauseElectionsMax);
     leadership.returnTick =
-      replicas.node.tickCount + pauseTicksAfter(replicas, leadership.returnCount);
+      replicas.node.tickCount + pauseElections * replicas.settings.electionTicks;
   }
 }
 

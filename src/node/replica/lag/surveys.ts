@@ -155,7 +155,8 @@ async function ask(replicas: Replicas, exchange: PulseExchange, results: Survey)
   }
 }
 
-async function progressOf(
+/** Undefined if the peer has not answered. */
+export async function progressOf(
   replicas: Replicas,
   { peer, state }: PulseExchange,
   partitions: readonly Partition[],

@@ -13,6 +13,7 @@ test('a leader whose disk fails asks a voter that is a node, not the former numb
   const raft = {
     id: 1,
     config: {},
+    reads: { isLeaseForfeited: false },
     role: Role.leader,
     currentTerm: 5,
     confState: { voters: [1, 2, 3] },
@@ -34,4 +35,5 @@ test('a leader whose disk fails asks a voter that is a node, not the former numb
     to: item.kind === 'raft' && item.message.to,
   }));
   assert.deepEqual(asked, [{ peer: 'c', lane: Lane.bulk, to: 3 }]);
+  assert.equal(raft.reads.isLeaseForfeited, true);
 });

@@ -65,7 +65,7 @@ export function answeringVoters(
 
 /**
  * The candidates of a leader that cannot bring its successor up to date: those with the longest
- * log. A longer one of priority 0 does not count, because that replica stands in (`stand-in.ts`).
+ * log. A longer one of priority 0 does not count, for it campaigns if it must (`last-resort.ts`).
  */
 export function withLongestLog(
   replicas: Replicas,

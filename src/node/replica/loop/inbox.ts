@@ -8,7 +8,7 @@ import type { PeerMessage } from '../../../raft/types.ts';
 import { awaitsFirstGossip, noteReceiving } from '../../peers/index.ts';
 import { meetRival } from '../elections/campaigns.ts';
 import { noteLeaderPosition } from '../lag/lagging-replica.ts';
-import { noteForStandIn } from '../leadership/stand-in.ts';
+import { noteElectionMessage } from '../leadership/last-resort.ts';
 import { showsLostLog } from '../membership/denials.ts';
 import { handlePropose, handleProposeResponse, refuseStray } from '../proposals/forwarded.ts';
 import { screenAppend } from '../ranges/message-filter.ts';
@@ -110,7 +110,7 @@ function receiveMessage(
     beginSnapshotReceive(replicas, partition, from, message);
     return;
   }
-  if (replicas.settings.electionPriority === 0) noteForStandIn(replicas, partition, message);
+  if (replicas.settings.electionPriority === 0) noteElectionMessage(replicas, partition, message);
   if (message.type === 'requestVote') {
     // The request may wake a sleeping replica.
     noteCandidate(replicas, partition, message.from);

@@ -13,7 +13,7 @@ import type { AppendPause } from './appending.ts';
 import { type Comparisons, newComparisons } from './divergence.ts';
 import { newOwnStalls, type OwnStalls } from './elections.ts';
 import { type NodeLag, newNodeLag } from './lag.ts';
-import type { LastResort, LeaderSurveys, Stall, StandIn } from './leadership.ts';
+import type { LastResort, LeaderSurveys, RefusedVotes, Stall } from './leadership.ts';
 import type { VoterCheck } from './membership.ts';
 import { type MemoryWatch, newMemoryWatch } from './memory.ts';
 import { type NodeOutcomes, newNodeOutcomes } from './outcomes.ts';
@@ -146,7 +146,7 @@ export interface Replicas extends Shared {
   /** What the node knows while a partition that it leads waits too long for a sync or a commit. */
   readonly stall: Stall<Partition>;
   /** @owner replica/leadership */
-  readonly standIns: Map<Partition, StandIn>;
+  readonly refusedVotes: Map<Partition, RefusedVotes>;
   /** @owner replica/lag */
   readonly lastResorts: Map<Partition, LastResort>;
   readonly leaderSurveys: LeaderSurveys;
@@ -190,7 +190,7 @@ export function newReplicas(
     voterCheck: { dueTick: 0, hasWarned: false },
     massEvents: new Map(),
     stall: { conditions: new Map(), unreachedPeers: undefined, transferCounts: new Map() },
-    standIns: new Map(),
+    refusedVotes: new Map(),
     lastResorts: new Map(),
     leaderSurveys: { newest: undefined, pending: new Map() },
     ownStalls: newOwnStalls(),

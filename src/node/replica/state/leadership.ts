@@ -21,6 +21,8 @@ export interface Leadership {
   commitWait: CommitWait | undefined;
   /** The successors of the failed transfers in a row. */
   triedSuccessors: readonly ReplicaId[] | undefined;
+  /** The last term whose leadership was transferred to this replica, if it has priority 0. */
+  transferredTerm: Term;
   /** How often this replica has offered a `LastResort` to others. @owner replica/lag */
   returnCount: number;
   /** When it may do so again. @owner replica/lag */
@@ -35,6 +37,7 @@ export function newLeadership(): Leadership {
     search: undefined,
     commitWait: undefined,
     triedSuccessors: undefined,
+    transferredTerm: 0,
     returnCount: 0,
     returnTick: 0,
   };
@@ -104,19 +107,15 @@ export interface Stall<Partition> {
   readonly transferCounts: Map<Partition, number>;
 }
 
-/** A replica of priority 0 that has refused its vote since it last heard a leader. */
-export interface StandIn {
+/** The votes that a replica of priority 0 has refused since it last heard a leader. */
+export interface RefusedVotes {
   /** The candidates whose logs were shorter. */
-  readonly refused: Set<ReplicaId>;
+  readonly candidates: Set<ReplicaId>;
   /** The leader that has handed over to one of them, and so is no help. */
   resigned: ReplicaId | undefined;
-  /** The first refusal, or else the last of the transfers that it has begun as the leader. */
-  sinceTick: number;
-  hasCampaigned: boolean;
-  transferCount: number;
 }
 
-/** A leadership that priority 0 has got for lack of a better successor. @owner replica/lag */
+/** A leadership that priority 0 has got for lack of a better leader. @owner replica/lag */
 export interface LastResort {
   readonly term: Term;
   /** By then, the election of that term is over. */
@@ -124,4 +123,6 @@ export interface LastResort {
   /** What a voter must have applied when it is asked next. */
   index: LogIndex;
   offerCount: number;
+  /** It has won its own campaign, and looks for a better leader as soon as it has committed. */
+  isUrgent: boolean;
 }

@@ -163,9 +163,9 @@ export interface NodeOptions {
    */
   readonly electionTicks?: number;
   /**
-   * How soon this node campaigns. With 2 it waits one `electionTicks` longer than with 3, and with
-   * 1 two longer. With 0 the node leads only after `transferLeadership`, or until another voter is
-   * fit to lead. A leader hands over to the highest priority. Range: 0 to 3.
+   * How soon this node campaigns. Each step below 3 waits one `electionTicks` longer. With 0 the
+   * node leads only after `transferLeadership`, or until another voter is fit to lead. A leader
+   * hands over to the highest priority. Range: 0 to 3.
    * Default: 3.
    */
   readonly electionPriority?: number;

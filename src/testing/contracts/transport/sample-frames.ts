@@ -208,7 +208,9 @@ function plainValue(value: unknown): unknown {
     const { index, term, kind } = value;
     return { index, term, kind, payload: plainValue(payloadOf(value)) };
   }
-  return Object.fromEntries(Object.entries(value).map(([key, one]) => [key, plainValue(one)]));
+  // A node cannot tell an undefined field from a missing one.
+  const fields = Object.entries(value).filter(([, one]) => one !== undefined);
+  return Object.fromEntries(fields.map(([key, one]) => [key, plainValue(one)]));
 }
 
 function isEntry(value: object): value is Entry {
