@@ -2,18 +2,28 @@
 // because a majority is not enough to form a cluster.
 
 import { listed } from '../../base/wording.ts';
+import type { NodeId } from '../../ports/transport.ts';
 import type { Shared } from './context.ts';
 
 /** Undefined once the cluster has formed. */
-export function formingReason({
-  node: { state },
-  cluster: { genesis },
-}: Shared): string | undefined {
-  if (state !== 'forming') return undefined;
-  const missing = genesis.record.members.flatMap(({ nodeId, endpoint }) => {
-    if (genesis.admissions.has(nodeId)) return [];
+export function formingReason(shared: Shared): string | undefined {
+  if (shared.node.state !== 'forming') return undefined;
+  const awaitedIds = unconfirmedMembers(shared);
+  const missing = shared.cluster.genesis.record.members.flatMap(({ nodeId, endpoint }) => {
+    if (!awaitedIds.includes(nodeId)) return [];
     return endpoint === undefined ? `"${nodeId}"` : `"${nodeId}" at ${endpoint}`;
   });
   const awaited = missing.length === 0 ? 'the answer of a member' : listed(missing);
-  return `the cluster has not formed yet: this node waits for ${awaited} (all first members must be started once, with the same list)`;
+  return `the cluster has not formed yet: this node waits for ${awaited} (all first members must run together once, with the same list)`;
+}
+
+/** The first members that were not heard, or else those that do not list the same directories. */
+export function unconfirmedMembers({ cluster, settings }: Shared): NodeId[] {
+  const { record, admissions, listedBy } = cluster.genesis;
+  const nodeIds = record.members.map(({ nodeId }) => nodeId);
+  const unheard = nodeIds.filter((nodeId) => !admissions.has(nodeId));
+  if (unheard.length > 0) return unheard;
+  const agrees = (peer: NodeId): boolean =>
+    nodeIds.every((id) => listedBy?.get(peer)?.get(id)?.nonce === admissions.get(id)?.nonce);
+  return nodeIds.filter((nodeId) => nodeId !== settings.nodeId && !agrees(nodeId));
 }

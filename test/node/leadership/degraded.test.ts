@@ -319,7 +319,8 @@ test('a candidate repeats its request until the votes arrive, and its voter wait
   await cluster.run(20 * electionMs);
   assert.equal(termOf(cluster), term + 1);
   cluster.network.dropWhen(undefined);
-  await cluster.drive(cluster.leader(), electionMs);
+  const knowsLeader = (nodeId: string): boolean => cluster.node(nodeId).leaderOf(1) !== undefined;
+  await cluster.until(() => ['b', 'c'].every(knowsLeader), 'both know a leader', electionMs);
 });
 
 test('a candidate campaigns again when it has waited for the longest timeout (slow)', async () => {

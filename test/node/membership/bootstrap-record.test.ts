@@ -3,6 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { seededRandom } from '../../../src/base/random.ts';
 import { staticDiscovery } from '../../../src/discovery/static.ts';
 import { openNode } from '../../../src/node/node.ts';
 import type { GenesisItem } from '../../../src/ports/transport.ts';
@@ -230,24 +231,20 @@ test('two emptied disks of three do not make a new cluster (slow)', async () => 
 test('a node that was refused does not form a cluster with those who do not know of it yet (slow)', async () => {
   await using cluster = nodeCluster();
   const { network } = cluster;
-  await cluster.open('a');
-  await cluster.open('b');
-  await cluster.run(electionMs);
+  // Only a and b learn that the cluster has formed.
+  network.setLink('b', 'c', 'drop');
+  network.setLink('c', 'b', 'drop');
+  network.dropWhen(
+    ({ to, frame }) =>
+      to === 'c' && frame.items.some((item) => item.kind === 'genesis' && item.complete),
+  );
+  await cluster.openAll();
+  await cluster.until(() => state(cluster, 'a') === 'running', 'a has all acceptances');
   await cluster.crash('b');
   await cluster.seat('b').disk.wipe();
-  // The emptied node hears a, which goes on knowing the directory of before and completes the
-  // genesis with it.
-  network.setLink('b', 'a', 'drop');
-  network.setLink('a', 'c', 'drop');
-  network.setLink('c', 'b', 'drop');
   await cluster.open('b');
-  await cluster.run(electionMs);
-  await cluster.open('c');
-  await cluster.until(() => state(cluster, 'a') === 'running', 'a has all acceptances');
-  network.setLink('a', 'b', 'cut');
-  await cluster.run(electionMs);
-  network.setLink('a', 'b', 'up');
   await cluster.until(() => state(cluster, 'b') === 'refused', 'b is told');
+  network.setLink('b', 'c', 'up');
   network.setLink('c', 'b', 'up');
   await cluster.run(5 * electionMs);
   assert.equal(state(cluster, 'c'), 'forming');
@@ -504,4 +501,43 @@ test('every start of a node has a higher incarnation', async () => {
     seen.push(node.status().incarnation);
   }
   assert.deepEqual(seen, [1, 2, 3, 4]);
+});
+
+test('no order of starts, cuts and one lost disk lets two directories of a member take part (slow)', async () => {
+  let formedCount = 0;
+  for (let seed = 1; seed <= 24; seed++) {
+    const random = seededRandom(seed);
+    await using cluster = nodeCluster({ seed });
+    const cutOne = (nodeIds: string): void => {
+      cluster.network.heal();
+      cluster.isolate([nodeIds.charAt(random.below(nodeIds.length))], 'cut');
+    };
+    await cluster.open('a');
+    await cluster.open('b');
+    await cluster.run(electionMs);
+    if (random.below(3) > 0) cutOne('ab');
+    await cluster.open('c');
+    await cluster.run(electionMs);
+    const hasFormed = state(cluster, 'c') === 'running';
+    formedCount += Number(hasFormed);
+    await cluster.crash('c');
+    await cluster.seat('c').disk.wipe();
+    cutOne('ab');
+    await cluster.open('c');
+    await cluster.run(electionMs);
+    assert.ok(!hasFormed || state(cluster, 'c') !== 'running', `seed ${seed}`);
+    cluster.network.heal();
+    await cluster.run(2 * electionMs);
+    const states = cluster.nodeIds.map((nodeId) => state(cluster, nodeId));
+    assert.deepEqual(states, ['running', 'running', hasFormed ? 'refused' : 'running']);
+  }
+  assert.ok(formedCount > 0 && formedCount < 24);
+});
+
+test('a cluster forms if one member reaches all others', async () => {
+  await using cluster = nodeCluster({ nodes: 4 });
+  cluster.network.dropWhen(({ from, to }) => from !== 'a' && to !== 'a');
+  await cluster.openAll();
+  const isRunning = (nodeId: string): boolean => state(cluster, nodeId) === 'running';
+  await cluster.until(() => cluster.nodeIds.every(isRunning), 'all run', electionMs);
 });

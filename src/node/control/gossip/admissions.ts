@@ -86,6 +86,7 @@ export function storeMembers(control: Control): void {
  */
 export function startParticipating(control: Control): void {
   control.cluster.genesis.isComplete = true;
+  control.cluster.genesis.listedBy?.clear();
   const clusterId = clusterIdOf(control.cluster.genesis);
   const replicaId = ownReplicaId(control.peers);
   control.observe({ level: 'info', name: 'cluster-formed', fields: { clusterId, replicaId } });

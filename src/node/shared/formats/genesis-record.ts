@@ -58,6 +58,8 @@ export interface Genesis {
    * By member, including this node. Of two admissions of one member, the higher replica id wins.
    */
   readonly admissions: Map<NodeId, Admission>;
+  /** While the cluster forms: the admissions in each peer's last gossip. They are not stored. */
+  listedBy?: Map<NodeId, ReadonlyMap<NodeId, Admission>>;
   /** All first members have accepted the record, as far as this node knows. */
   isComplete: boolean;
 }
