@@ -356,3 +356,30 @@ test('the store of a machine with ranges is refused beside an emptied log (slow)
   assert.match(cluster.node('c').status().partitions[2]?.stopped ?? '', /delete that store too/);
   assert.equal(cluster.machine('c', 2).counts.get('x'), 1);
 });
+
+test('an empty replica takes no snapshot from after a split that is still running (slow)', async () => {
+  const stored = Promise.withResolvers<void>();
+  const options = { nodes: 4, firstMembers: 3, settings: { trailingEntries: 0 } };
+  await using cluster = await counterCluster(options, (machine, nodeId) => ({
+    ...machine,
+    async snapshotRange(range) {
+      if (nodeId !== 'a') await stored.promise;
+      return machine.snapshotRange?.(range) ?? [];
+    },
+  }));
+  const node = cluster.node('a');
+  await cluster.makeLeader('a');
+  await cluster.countAll('a');
+  const split = node.splitPartition(1);
+  await cluster.run(electionMs);
+  await cluster.drive(node.checkpoint(1));
+  await cluster.run(electionMs);
+  const joining = await cluster.open('d', { join: [cluster.seat('a').endpoint] });
+  await cluster.run(5 * electionMs);
+  const lastIndex = joining.status().partitions[1]?.lastIndex;
+  stored.resolve();
+  assert.equal(lastIndex, 0);
+  await cluster.drive(split);
+  await cluster.drive(joining.waitForReady({ timeoutMs: 60_000 }));
+  await cluster.check();
+});

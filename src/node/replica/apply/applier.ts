@@ -28,6 +28,8 @@ import {
   systemTypes,
 } from '../../shared/index.ts';
 import { forgetOutcomes } from '../divergence/divergences.ts';
+import { noteHeir } from '../divergence/heirs.ts';
+import { exchangeNow } from '../divergence/outcome-exchange.ts';
 import { compareAtCheckpoint, noteChanged } from '../divergence/schedule.ts';
 import { failCallersOfRemoved } from '../failure.ts';
 import { machineFailed } from '../machine-failed.ts';
@@ -241,8 +243,11 @@ function applySystem(
     // step may change the machine's version, so `reviewVersion` asks the machine for that again.
     return tryApplyStep(replicas, partition, entry).then((isApplied) => {
       reviewVersion(replicas, partition);
-      if (isApplied) finish(replicas, partition, [entry], undefined);
-      else dropUnits(partition);
+      if (!isApplied) return dropUnits(partition);
+      finish(replicas, partition, [entry], undefined);
+      noteHeir(replicas, entry);
+      // The source of a merge is soon dropped, and with it the outcomes that show a divergence.
+      void exchangeNow(replicas);
     });
   }
   if (type === systemTypes.service) return applyServiceStep(replicas, partition, entry);
@@ -319,7 +324,8 @@ export async function restoreApplied(
   const { stage } = applyState;
   enterStage(applyState, 'restoring');
   endStoreTrouble(replicas, partition);
-  forgetOutcomes(replicas, partition);
+  // The first state of a split's target may have been in doubt before it arrived.
+  if (applyState.lastApplied > 0) forgetOutcomes(replicas, partition);
   noteRange(keyRange, descriptorOf(data)?.range ?? firstRangeState, index);
   await restoreState(replicas, partition, snapshot);
   enterStage(applyState, stage);

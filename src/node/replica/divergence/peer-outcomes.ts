@@ -23,6 +23,7 @@ import type { Outcomes } from '../state/outcomes.ts';
 import type { Partition } from '../state/partition.ts';
 import { differenceOf, isBinding, isWorse, weightOf } from './divergence-rules.ts';
 import { type Evidence, raiseDoubt, reviewDoubt } from './divergences.ts';
+import { passDoubtOn } from './heirs.ts';
 import {
   isToldSuccess,
   type OutcomeRange,
@@ -86,8 +87,10 @@ export function compareWithPeerOutcomes(
   if (majorityLacksForgottenOutcome(replicas, partition, response))
     noteContradiction(partition, peer);
   for (const evidence of [worstDifference(partition, reply), ...indirectEvidence(outcomes, reply)])
-    if (evidence !== undefined && evidence.dissenter !== replicas.settings.nodeId)
+    if (evidence !== undefined && evidence.dissenter !== replicas.settings.nodeId) {
       raiseDoubt(replicas, partition, evidence);
+      passDoubtOn(replicas, partition, request.afterIndex);
+    }
   const { suspectedDivergence } = outcomes;
   if (suspectedDivergence === undefined) return;
   replicas.outcomes.isUnstored ||=

@@ -163,14 +163,15 @@ export function beginSnapshotReceive(
  * Whether the replica must wait for a later announcement. Until a quorum has stored the target of a
  * split, the logs of the source are the only copies of that range, and no snapshot from after the
  * split may replace them. So the replica waits while the partition map shows that split as running,
- * or is too old to tell.
+ * or is too old to tell. So does an empty replica: as the source's next leader, it could not tell
+ * those logs that the split is committed.
  */
 function isTooEarly(
   { cluster: { map } }: Replicas,
-  { id, raft }: Partition,
+  { id }: Partition,
   { range }: SnapshotDescriptor,
 ): boolean {
-  if (range === undefined || raft.log.lastIndex === 0) return false;
+  if (range === undefined) return false;
   const change = changeAt(map, range.version);
   return map.version < range.version || (change?.kind === 'split' && change.sourceId === id);
 }

@@ -9,6 +9,7 @@
 // from the "stored index", which is the one in the Raft log (`gaps.ts`).
 
 import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import type { Verdict } from '../../shared/index.ts';
 
@@ -84,8 +85,19 @@ export interface SuspectedDivergence {
   isLogged: boolean;
 }
 
+/** A partition that has got state from a replica, by a split or merge. */
+export interface Heir {
+  readonly partitionId: PartitionId;
+  /** The version of the range that this made. */
+  readonly version: number;
+  /** The replica's last command before it. */
+  readonly lastIndex: LogIndex;
+}
+
 /** @owner replica/divergence */
 export interface Outcomes {
+  /** At most one for each partition of the node. */
+  heirs: readonly Heir[];
   /** The latest outcomes, ascending. */
   readonly history: Chunk[];
   /** The last command that has an outcome, and the last success that a caller got from here. */
@@ -157,6 +169,7 @@ export function newNodeOutcomes<Partition>(): NodeOutcomes<Partition> {
 
 export function newOutcomes(): Outcomes {
   return {
+    heirs: [],
     history: [],
     lastIndex: 0,
     toldIndex: 0,
