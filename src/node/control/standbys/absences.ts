@@ -11,6 +11,7 @@ import { callInBackground, type Topic, takesCalls } from '../../peers/index.ts';
 import { limitsIn } from '../../shared/index.ts';
 import type { Reports } from '../balance/reports.ts';
 import type { Control } from '../state/context.ts';
+import { standbyTopic } from './report.ts';
 
 /** A process has worked once it has run for so many election timeouts without a failure. */
 const workedElections = 2;
@@ -20,7 +21,10 @@ interface Absence {
   readonly absentMs: number;
 }
 
-/** A node that has just started says nothing of a member that it knows nothing of. */
+/**
+ * A node that has just started says nothing of a member that it knows nothing of. One without the
+ * option `voters` says nothing at all, because it does not tell an outage from an absence.
+ */
 export const absencesTopic: Topic<void, readonly Absence[], Control> = {
   name: 'absences',
   callLimit: 'upkeep',
@@ -30,7 +34,7 @@ export const absencesTopic: Topic<void, readonly Absence[], Control> = {
   answer: (control) =>
     [...control.peers.replicaIds].flatMap(([nodeId, replicaId]) => {
       const isKnown = wasHeard(control, nodeId) || control.standbys.absentSinceTicks.has(replicaId);
-      if (isYoung(control) && !isKnown) return [];
+      if (control.settings.voters === undefined || (isYoung(control) && !isKnown)) return [];
       return { replicaId, absentMs: absentTicks(control, nodeId) * control.settings.tickMs };
     }),
 };
@@ -46,8 +50,13 @@ export function learnAbsences(control: Control): void {
   for (const peer of peers.table.keys()) {
     if (standbys.askedIds.has(peer) || !takesCalls(peers, peer)) continue;
     standbys.askedIds.add(peer);
-    const call = { topic: absencesTopic, request: undefined, limits: limitsIn(control) };
-    void callInBackground(peers, peer, call).then((absences) => {
+    const call = { request: undefined, limits: limitsIn(control) };
+    void Promise.all([
+      callInBackground(peers, peer, { ...call, topic: absencesTopic }),
+      callInBackground(peers, peer, { ...call, topic: standbyTopic }),
+    ]).then(([absences, report]) => {
+      // A node of release 0.9.0 answers even without the option.
+      if (report?.wantedCount === undefined) return;
       for (const { replicaId, absentMs } of absences ?? []) {
         const sinceTick = node.tickCount - Math.floor(absentMs / settings.tickMs);
         const knownTick = standbys.absentSinceTicks.get(replicaId) ?? sinceTick;
