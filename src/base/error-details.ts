@@ -100,6 +100,7 @@ const errorFields = {
   version: ['number', 'the version that was found'],
   versionMax: ['number', 'newest protocol of the peer'],
   versionMin: ['number', 'oldest protocol of the peer'],
+  waitsFor: ['strings', 'the new voters that must catch up first'],
 } as const;
 
 /**
@@ -157,7 +158,7 @@ export const errorDetailNames = {
   ABORTED: [],
   TRANSFER_REFUSED: ['partitionId', 'to', 'reason'],
   TRANSFER_TIMEOUT: ['partitionId', 'to'],
-  MEMBERSHIP_REFUSED: ['partitionId', 'reason'],
+  MEMBERSHIP_REFUSED: ['partitionId', 'reason', 'waitsFor?'],
   MEMBERSHIP_TIMEOUT: ['partitionId', 'reason'],
   PARTITION_MOVED: ['partitionId', 'rangeVersion?'],
   ENTRIES_COMPACTED: ['partitionId', 'fromIndex', 'firstIndex?'],

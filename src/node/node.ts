@@ -10,7 +10,6 @@ import { withoutEffect } from '../base/errors.ts';
 import { asError } from '../base/thrown.ts';
 import { hashEnd, hashOfKey, partitionOfHash } from '../cluster/hash-ranges.ts';
 import { isMerged, partitionIdsOf } from '../cluster/partition-map.ts';
-import type { MembershipResult } from '../ports/calls.ts';
 import type { NodeId } from '../ports/transport.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import { forgetLeader } from '../raft/raft.ts';
@@ -52,6 +51,7 @@ import {
   awaitMachinePartitions,
   balanceMethods,
   hasLeft,
+  makeSingleChange,
   partitionMethods,
   readmissionOf,
   readmissionPayload,
@@ -79,7 +79,6 @@ import {
   lacksQuorum,
   leaderNode,
   markDirty,
-  membershipProposal,
   Proposal,
   partitionMoved,
   partitionOf,
@@ -250,25 +249,13 @@ export function nodeOf(layers: Layers): KommanderNode {
     _life: layers.lifecycle,
     _lacksQuorum: (partitionId) => lacksQuorum(layers.replicas, partitionId),
     // oxlint-disable-next-line typescript/no-deprecated -- This implements it.
-    changeMembership: (partitionId, changes, options) =>
-      waitOnReplica<MembershipResult>(
-        layers,
-        partitionId,
-        options,
-        (partition, wait, { forward = true }) =>
-          submitProposal(
-            layers.replicas,
-            partition,
-            membershipProposal(
-              layers.replicas,
-              { changes, plannedAtIndex: undefined },
-              {
-                origin: { kind: 'membership', wait },
-                mayForward: forward,
-              },
-            ),
-          ),
-      ),
+    changeMembership: async (partitionId, changes, given) => {
+      const { forward: mayForward = true, ...options } = checkedOptions(given);
+      checkOpen(layers.replicas);
+      const partition = partitionOf(layers.replicas, partitionId);
+      const limits = limitsOf(layers.replicas, options);
+      return makeSingleChange(layers.control, partition, { changes, mayForward, limits });
+    },
     setMembers: (wanted, options) => changeMembers(layers, wanted, options),
     leave: (options) => leaveCluster(layers, options).then(close),
     readmit: (nodeId, options) => readmit(layers, nodeId, options),

@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { isKommanderError } from '../../src/base/errors.ts';
 import type { NodeOptions } from '../../src/node/shared/api/options.ts';
+import { EntryKind } from '../../src/raft/types.ts';
 import { codeOf, type NodeCluster, text } from './node-cluster.ts';
 
 /** The members of each partition, as one of its voters knows them. */
@@ -84,4 +85,21 @@ export function beginWrites(
       await cluster.drive(Promise.all(work));
     },
   };
+}
+
+/** Isolates the node at the moment at which it sends a membership change, and waits for that. */
+export async function isolateAtChange(cluster: NodeCluster, nodeId: string): Promise<void> {
+  let isSent = false;
+  cluster.network.dropWhen(({ from, frame }) => {
+    isSent ||= frame.items.some(
+      (item) =>
+        item.kind === 'raft' &&
+        item.message.type === 'appendEntries' &&
+        item.message.entries.some(({ kind }) => kind === EntryKind.confChange),
+    );
+    return isSent && from === nodeId;
+  });
+  await cluster.until(() => isSent, 'the change is sent');
+  cluster.isolate([nodeId]);
+  cluster.network.dropWhen(undefined);
 }

@@ -49,6 +49,8 @@ const damages: Record<string, (replicas: Replicas, partition: Partition) => unkn
     target.storage.durableBase = borrowed;
     source.storage.baseIndex = borrowed.machineIndex;
   },
+  'only a leader holds appends back': (_, partition) =>
+    Object.assign(partition, { pace: { heldNotices: [{}] } }),
   'a held snapshot is in the store': (_, { snapshots }) => snapshots.pinnedNames.push('s'),
   'the writer is busy while it writes': ({ writer }) => (writer.stage = 'syncing'),
   'a disk is full until a retry succeeds': ({ writer }) => (writer.stage = 'full'),

@@ -234,8 +234,11 @@ test('a node that has fallen silent does not count for the new majority, althoug
       const node = cluster.node(caller);
       cluster.isolate(['c'], 'drop');
       await cluster.run(silentMs);
-      const error = await cluster.driveFailure(node.setMembers({ b: 'removed' }));
-      assert.match(error.message, /were not changed: .* 2 must be reachable, but c is not/);
+      for (const plan of [true, false]) {
+        const removal = node.setMembers({ b: 'removed' }, { plan, timeoutMs: 5 * electionMs });
+        const error = await cluster.driveFailure(removal);
+        assert.match(error.message, /were not changed: .* 2 must be reachable, but c is not/);
+      }
       assert.equal(rosterOf(cluster), 'a b c');
       await cluster.drive(node.replicate(1, 'put', 'x'));
       // A change that does not need the silent node waits neither for it nor for a heartbeat.
@@ -251,7 +254,7 @@ test('a silent learner is promoted only if the others are a majority (slow)', as
   await cluster.drive(node.setMembers({ d: 'learner' }));
   await cluster.run(electionMs);
   cluster.isolate(['c', 'd'], 'drop');
-  const error = await cluster.driveFailure(node.setMembers({ d: 'voter' }));
+  const error = await cluster.driveFailure(node.setMembers({ d: 'voter' }, { timeoutMs: 1_000 }));
   assert.match(error.message, /3 must be reachable, but c, d are not/);
   // The call's own questions are lost, but nodes that are heard later count too.
   const promotion = node.setMembers({ d: 'voter' });

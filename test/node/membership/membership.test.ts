@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isKommanderError } from '../../../src/base/errors.ts';
 import type { MembershipChange } from '../../../src/ports/calls.ts';
+import { isolateAtChange } from '../../support/changing-cluster.ts';
 import { withoutType } from '../../support/earlier-version.ts';
 import { codeOf, electionMs, nodeCluster, text } from '../../support/node-cluster.ts';
 
@@ -183,9 +184,9 @@ test('a change without a quorum times out and may still happen; another leader m
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.makeLeader('a');
-  cluster.isolate(['a']);
   const a = cluster.node('a');
   const short = a.changeMembership(1, [remove('c')], { timeoutMs: electionMs / 2 });
+  await isolateAtChange(cluster, 'a');
   const error = await cluster.driveFailure(short);
   assert.equal(codeOf(error), 'PROPOSAL_TIMEOUT');
   const lasting = cluster.driveFailure(
@@ -207,8 +208,8 @@ test('the caller of a change that another leader replaced hears that it was lost
   await using cluster = nodeCluster();
   await cluster.openAll();
   await cluster.makeLeader('a');
-  cluster.isolate(['a']);
   const waiting = cluster.node('a').changeMembership(1, [remove('c')], { timeoutMs: 60_000 });
+  await isolateAtChange(cluster, 'a');
   waiting.catch(() => {});
   await cluster.run(5 * electionMs);
   cluster.network.heal();

@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import { promiseMsMax } from '../../../src/node/replica/reads/promises.ts';
 import type { ReadOptions } from '../../../src/node/shared/api/calls.ts';
 import type { FrameItem, Transport } from '../../../src/ports/transport.ts';
+import { isolateAtChange } from '../../support/changing-cluster.ts';
 import { counterCluster } from '../../support/counter-cluster.ts';
 import { withoutLevel } from '../../support/earlier-version.ts';
 import {
@@ -227,12 +228,11 @@ test('a sole voter needs no promise, until a change of the members is proposed',
   const node = cluster.node('a');
   await cluster.drive(node.setMembers({ b: 'learner', c: 'learner' }, { partitions: [1] }));
   assert.ok(await isAtOnce(cluster));
-  cluster.isolate(['a']);
-  cluster.seat('a').disk.hold();
+  cluster.seat('a').disk.latencyMs = 30;
   const change = node.changeMembership(1, [{ kind: 'addVoter', nodeId: 'b' }]);
-  await cluster.run(1);
+  await isolateAtChange(cluster, 'a');
   assert.ok(!(await isAtOnce(cluster)));
-  cluster.seat('a').disk.release();
+  assert.deepEqual(node.status().partitions[1]?.confState.voters, [1]);
   await cluster.drive(change);
   assert.ok(!(await isAtOnce(cluster)));
 });

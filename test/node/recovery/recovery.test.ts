@@ -10,6 +10,7 @@ import type { StoreItem } from '../../../src/ports/store-items.ts';
 import { systemClock } from '../../../src/time/system-clock.ts';
 import { wholeDamage } from '../../../src/wal/closed/store-reader.ts';
 import { opened, textsOf, write } from '../../support/backups.ts';
+import { isolateAtChange } from '../../support/changing-cluster.ts';
 import {
   type CounterCluster,
   type Counters,
@@ -120,8 +121,8 @@ test('the log of a learner is used, but only the voters of both halves of a chan
   await old.openAll();
   await write(old, 'two');
   await old.converge();
-  old.isolate(['a']);
   change('addVoter').catch(() => {});
+  await isolateAtChange(old, 'a');
   await old.run(5);
   assert.equal(await planned(await storesOf(old, 'a')), '1 uncertain a');
   assert.equal(await planned(await storesOf(old, 'ab')), '1 complete a');

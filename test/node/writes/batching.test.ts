@@ -18,7 +18,7 @@ test('the slower follower of a busy leader gets batches, and all has arrived soo
   assert.equal(await write(cluster, 60), 60);
   assert.deepEqual(countsOf(sent), [60, 3]);
   const commitIndexes = sent.b?.map((each) => 'leaderCommit' in each && each.leaderCommit);
-  assert.equal(new Set(commitIndexes).size, 4, 'the quicker one applies in batches too');
+  assert.equal(new Set(commitIndexes).size, 60, 'every append has the true commit index');
   await cluster.run(20);
   for (const id of ['b', 'c']) assert.equal(cluster.journal(id).entries.length, busyCount + 60);
 });
@@ -87,4 +87,23 @@ test('the reads of a tick ask one follower after the first, and the other if tha
   assert.equal(await read(cluster, 10), 0);
   cluster.isolate(['c'], 'drop');
   await cluster.driveFailure(cluster.node('a').read(1, { timeoutMs: 100 }));
+});
+
+test('a busy leader that gives up its vote tells the others before its caller is answered (slow)', async () => {
+  await using cluster = await busyCluster(5);
+  const node = cluster.node('a');
+  const writeOn = (): void => {
+    node.replicate(1, 'put', 'x').catch(() => {});
+    timer = cluster.time.setTimer(0.3, writeOn);
+  };
+  let timer = cluster.time.setTimer(0, writeOn);
+  const removals = ['a', 'd', 'e'].map((nodeId) => ({ kind: 'remove', nodeId }) as const);
+  const changed = node.changeMembership(1, removals).then(() => {
+    timer.cancel();
+    cluster.time.setTimer(0.1, () => cluster.isolate(['a', 'd', 'e']));
+  });
+  await cluster.drive(changed);
+  await cluster.run(20);
+  for (const id of 'bc')
+    assert.deepEqual(cluster.node(id).status().partitions[1]?.confState.votersOutgoing, []);
 });

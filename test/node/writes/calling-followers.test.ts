@@ -167,16 +167,16 @@ for (const consistency of ['linearizable', 'lease'] as const) {
   });
 }
 
-test('a read gets the commit index that was kept from the quorum, while the next write hangs (slow)', async () => {
+test('a read gets the entries that were kept from its follower, while the next write hangs (slow)', async () => {
   await using cluster = await calledOn('a');
   await write(cluster, 5);
-  for (const { disk } of cluster.seats.values()) disk.latencyMs = 50;
+  for (const id of 'ab') cluster.seat(id).disk.latencyMs = 50;
   const hanging = cluster.node('a').replicate(1, 'put', text('x'));
   await cluster.time.settle();
-  assert.ok(cluster.journal('b').entries.length < 2 * busyCount + 5);
-  const reading = cluster.node('b').read(1);
-  await cluster.time.settle();
-  assert.equal(cluster.journal('b').entries.length, 2 * busyCount + 5);
+  assert.ok(cluster.journal('c').entries.length < 2 * busyCount + 5);
+  const reading = cluster.node('c').read(1);
+  await cluster.run(3);
+  assert.equal(cluster.journal('c').entries.length, 2 * busyCount + 5);
   await cluster.drive(Promise.all([hanging, reading]));
 });
 

@@ -9,7 +9,7 @@
 //   (`electionTiming.isQueued`).
 
 import { forgetLeader, hasReady, isCampaignDue, shrink, tick } from '../../../raft/raft.ts';
-import { nowMs } from '../../shared/index.ts';
+import { nowMs, systemTypes } from '../../shared/index.ts';
 import { nextCampaigns, queueCampaign } from '../elections/campaigns.ts';
 import { adaptTimeout } from '../elections/timeouts.ts';
 import { cannotStore, needsLagCheck } from '../lag/lagging-replica.ts';
@@ -60,6 +60,9 @@ export function sweepPartitions(replicas: Replicas): void {
   for (const partition of replicas.turns.tickedPartitions) {
     if (hasCallers(partition)) {
       expireProposals(replicas, partition);
+      // A change that waits for its voters gets its verdict in time, even if the leader sleeps.
+      if (partition.proposals.queue[0]?.systemType === systemTypes.membership)
+        markDirty(replicas, partition);
       sweepReads(replicas, partition);
       expireLeaderWaits(replicas, partition);
       partition.membership.waits.expire(nowMs(replicas), () => proposalTimedOut(partition));

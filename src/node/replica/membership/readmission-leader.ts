@@ -10,6 +10,7 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { markDirty } from '../turns.ts';
 import { isReturning, leftoverRemoval, nextReadmissionStep } from './readmission-step.ts';
+import { probeVoters } from './working-majority.ts';
 
 /** On the leader, takes the partition's next readmission step. Called once per election timeout. */
 export function advanceReadmissions(replicas: Replicas, partition: Partition): void {
@@ -23,6 +24,7 @@ export function advanceReadmissions(replicas: Replicas, partition: Partition): v
     leftoverRemoval(raft.confState, replicas.cluster.roster) ??
     nextReadmissionStep(raft.confState, replicas.peers.replicaIds.values(), isCaughtUp);
   if (change === undefined || confChangeRefusal(raft, change) !== undefined) return;
+  if (probeVoters(replicas, partition, change)?.length !== 0) return;
   // If a change of leader drops this entry, the next leader proposes it again.
   proposeConfChange(raft, change);
   markDirty(replicas, partition);

@@ -3,8 +3,9 @@
 import { LazyMap } from '../../../base/lazy-collections.ts';
 import type { MembershipResult } from '../../../ports/calls.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import type { LogIndex, Term } from '../../../raft/types.ts';
+import type { LogIndex, ReplicaId, Term } from '../../../raft/types.ts';
 import { Waits } from '../../shared/index.ts';
+import type { Proposal } from './proposals.ts';
 
 /** What the leader has told a replica that will never get the entry of its removal. */
 export interface MissedRemoval {
@@ -24,7 +25,28 @@ export interface VoterCheck {
   hasWarned: boolean;
 }
 
+/** A leader's test of whether a set of voters can work (`membership/working-majority.ts`). */
+export interface VoterProbe {
+  /** The empty entry that a voter must store. */
+  readonly index: LogIndex;
+  /** What it must have applied. */
+  readonly appliedIndex: LogIndex;
+  /** The replicas whose last answer has shown that. */
+  readonly applying: Set<ReplicaId>;
+  /** When each replica may be asked again. */
+  readonly askTicks: Map<ReplicaId, number>;
+  /** When the change is refused instead of waiting; undefined until the entry is committed. */
+  verdictTick: number | undefined;
+  endTick: number;
+}
+
 export interface Membership {
+  /**
+   * By term, configuration and new voters. Each ends a few election timeouts after its last use.
+   */
+  readonly probes: LazyMap<string, VoterProbe>;
+  /** The change that has last waited for its probe. It still does if it is in the queue. */
+  probedChange: Proposal | undefined;
   missedRemoval: MissedRemoval | undefined;
   /**
    * Callers whose change was applied at this position, and whose group must still leave the joint
@@ -49,6 +71,8 @@ export interface Membership {
 
 export function newMembership(): Membership {
   return {
+    probes: new LazyMap(),
+    probedChange: undefined,
     waits: new Waits(),
     missedRemoval: undefined,
     readmissionCommitIndex: undefined,

@@ -17,10 +17,14 @@ export type Shortcut =
   | 'preVoteHurried';
 
 export interface Thresholds {
-  /** After this many appends, each within `streakGapTicks` of the one before, another is expected. */
+  /**
+   * After this many appends, each within `streakGapTicks` of the one before, another is expected.
+   */
   readonly streakMin: number;
   readonly streakGapTicks: number;
-  /** From this `recentAppendCount` on, a node is busy: 40 appends a second with the default ticks. */
+  /**
+   * From this `recentAppendCount` on, a node is busy: 40 appends a second with the default ticks.
+   */
   readonly busyAppendsMin: number;
   /** With more partitions awake, each sends fewer heartbeats. */
   readonly denseAwakeMax: number;
@@ -38,7 +42,9 @@ export interface Thresholds {
   readonly heldEntriesMin: number;
   /** From this many entries on, all replicas wait for a later turn before they apply them. */
   readonly postponedEntriesMin: number;
-  /** After so many writes of a single entry in a row, a node assumes that writes come one by one. */
+  /**
+   * After so many writes of a single entry in a row, a node assumes that writes come one by one.
+   */
   readonly loneWritesMin: number;
 }
 
