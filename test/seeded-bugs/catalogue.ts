@@ -5,6 +5,7 @@
 import type { SeededBug } from './bug.ts';
 import { degradedBugs } from './degraded-bugs.ts';
 import { bugsOfModels } from './models.ts';
+import { premiseBugs } from './premise-bugs.ts';
 import { standbyBugs } from './standby-bugs.ts';
 
 export const seededBugs: readonly SeededBug[] = [
@@ -69,7 +70,7 @@ export const seededBugs: readonly SeededBug[] = [
     says: 'A cluster forms as soon as one of its first members has accepted.',
     profile: 'quick',
     seed: 1,
-    places: [{ function: 'handleGenesis', change: { replace: 'every', by: 'some' } }],
+    places: [{ function: 'unconfirmedMembers', change: { returns: '[]' } }],
   },
   {
     id: 'wiped-node-takes-part',
@@ -593,6 +594,7 @@ export const seededBugs: readonly SeededBug[] = [
     seed: 1,
     places: [{ function: 'tellerOf', change: { returns: '() => false' } }],
   },
+  ...premiseBugs,
   ...degradedBugs,
   ...bugsOfModels,
 ];

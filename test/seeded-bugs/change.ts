@@ -22,6 +22,8 @@ export type Change =
   | { readonly without: string; readonly at?: number }
   /** The property of an object literal gets this value. */
   | { readonly property: string; readonly is: string; readonly at?: number }
+  /** The function begins with this statement. */
+  | { readonly first: string }
   /** The function does nothing but return this value. */
   | { readonly returns: string };
 
@@ -76,6 +78,7 @@ function replacementIn(found: Node, source: string, change: Change): Replacement
     const text = body.type === 'BlockStatement' ? `{ return ${change.returns}; }` : change.returns;
     return { start: body.start, end: body.end, text };
   }
+  if ('first' in change) return { start: body.start + 1, end: body.start + 1, text: change.first };
   const places = nodesIn(body).flatMap((node) => replacementAt(node, source, change) ?? []);
   const place = places[(change.at ?? 1) - 1];
   if (place !== undefined) return place;
@@ -86,7 +89,7 @@ function replacementIn(found: Node, source: string, change: Change): Replacement
 function replacementAt(
   node: Node,
   source: string,
-  change: Exclude<Change, { readonly returns: string }>,
+  change: Exclude<Change, { readonly returns: string } | { readonly first: string }>,
 ): Replacement | undefined {
   const instead = ({ start, end }: Node, text: string): Replacement => ({ start, end, text });
   if ('condition' in change) {

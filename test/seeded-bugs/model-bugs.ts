@@ -515,7 +515,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'moments',
     model: 'busy',
     seed: 2,
-    places: [{ function: 'joinedAppend', change: { property: 'entries', is: 'entries' } }],
+    places: [{ function: 'joinedAppend', change: { property: 'entries', is: 'entries', at: 2 } }],
   },
   {
     id: 'direct-query-at-once',

@@ -27,7 +27,7 @@ test('every seeded bug changes the sources and leaves a program that parses (slo
 test('every seeded bug still changes the line for which it was written (slow)', (t) => {
   const lines = seededBugs.flatMap((bug) =>
     bug.places
-      .filter(({ change }) => !('returns' in change))
+      .filter(({ change }) => !('returns' in change || 'first' in change))
       .flatMap((place) => [...seeded({ ...bug, places: [place] }, sources)])
       .map(([file, text]) => {
         const after = text.split('\n');
@@ -65,6 +65,7 @@ test('a change is found by the name of its function and by syntax', () => {
   assert.match(bodyWith({ without: 'sync' }), /a < 9\) ; state/);
   assert.match(bodyWith({ without: 'value' }), /; ; return/);
   assert.match(bodyWith({ property: 'sync', is: 'false' }), /\{ sync: false \}/);
+  assert.match(bodyWith({ first: 'a = 0;' }), /^\{a = 0; if/);
   assert.equal(bodyWith({ returns: '0' }), '{ return 0; }');
 });
 

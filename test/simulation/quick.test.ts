@@ -16,6 +16,7 @@ const seeds: Readonly<Partial<Record<ProfileName, readonly number[]>>> = {
   disk: seedsOf(0, 100),
   membership: seedsOf(0, 100),
   snapshots: seedsOf(0, 100),
+  shortcuts: seedsOf(0, 100),
   pauses: seedsOf(0, 100),
   fleet: seedsOf(0, 100),
   ranges: seedsOf(0, 100),

@@ -135,14 +135,16 @@ export interface NodeProcess {
  * quorum has the entries that this leader inherited, but none of its own term (Figure 8).
  * `handingOver`: it begins a leadership transfer. `restored`: it has installed a snapshot and not
  * yet answered. `changeAppended`: it leads, and has appended a change of the members.
- * `changeCommitted`: it has committed one, and no other replica knows yet. `joint`: it has entered a
- * joint configuration. `campaigning`: it has become a candidate.
+ * `changeCommitted`: it has committed one, and no other replica knows yet. `joint`: it has entered
+ * a joint configuration. `campaigning`: it has become a candidate. `sendingSnapshot`: it leads, and
+ * announces a snapshot.
  */
 export type FaultPoint =
   | 'campaigning'
   | 'elected'
   | 'fragile'
   | 'handingOver'
+  | 'sendingSnapshot'
   | 'restored'
   | 'changeAppended'
   | 'changeCommitted'
@@ -245,6 +247,8 @@ export interface World {
     readonly partitionId: PartitionId;
     readonly voters: readonly NodeId[];
   }[];
+  /** The calls of `changeMembership` that are under way. They may wait for their voters. */
+  readonly memberChanges: { busyCount: number };
   /** The planned failures of state machines. The plan of faults bounds their number. */
   machineFaults: MachineTrouble[];
   /** Partition and node, for each node that was missing in a configuration of the partition. */

@@ -1,6 +1,6 @@
 // Checks the logs and the backup of release 0.9.0 for a machine with its own store. The entries are
-// the numbers from 1 on. In partition 1, the store of `b` is behind its log, and that of `a` is ahead
-// of its commit index. In partition 2, a power loss has undone the rebuild of `c`.
+// the numbers from 1 on. In partition 1, the store of `b` is behind its log, and that of `a` is
+// ahead of its commit index. In partition 2, a power loss has undone the rebuild of `c`.
 
 import assert from 'node:assert/strict';
 import { existsSync, readFileSync } from 'node:fs';

@@ -1,6 +1,6 @@
 // Checks the directories and the backup of release 0.9.0: two services, in memory and in SQLite,
-// whose timers throw until their reader has an address. The early failures are in snapshots, and the
-// late ones only in the logs of `a` and `b`, which were killed.
+// whose timers throw until their reader has an address. The early failures are in snapshots, and
+// the late ones only in the logs of `a` and `b`, which were killed.
 
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
@@ -33,8 +33,7 @@ export async function assertTimersWhole(t: TestContext, directory: string): Prom
     const machines = { books, films, notes };
     const nodes = await openStored(t, directory, twoHoursLaterMs, { machines, members });
     await Promise.all(nodes.map((each) => each.waitForReady(patient)));
-    const [node] = nodes;
-    assert.ok(node);
+    const node = nodes[0] ?? assert.fail('there is a member');
     for (const [position, { failed, letters }] of (expectedIn(directory) as Expected).entries()) {
       const machine = [books, films][position] as typeof books;
       const service = node.service(machine);

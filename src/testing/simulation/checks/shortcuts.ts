@@ -40,11 +40,17 @@ export function checkUnfalsified(nodeProcess: NodeProcess, frame: Frame): void {
   }
 }
 
-export function countShortcut(world: World, shortcut: Shortcut, partitionId: PartitionId): void {
-  const leader = raftOf(leaderOf(world, partitionId), partitionId);
-  if (leader === undefined) return;
+export function countShortcut(
+  world: World,
+  nodeProcess: NodeProcess,
+  shortcut: Shortcut,
+  partitionId: PartitionId,
+): void {
   const { coverage } = world;
-  if (isJoint(leader.confState)) coverage[`${shortcut}InJoint`] += 1;
+  const leader = raftOf(leaderOf(world, partitionId), partitionId);
+  const { confState } = leader ?? raftOf(nodeProcess, partitionId) ?? {};
+  if (confState !== undefined && isJoint(confState)) coverage[`${shortcut}InJoint`] += 1;
+  if (leader === undefined) return;
   if (leader.transferee !== undefined) coverage[`${shortcut}InTransfer`] += 1;
   if ([...leader.progress.values()].some(({ state }) => state === 'snapshot'))
     coverage[`${shortcut}InSnapshot`] += 1;

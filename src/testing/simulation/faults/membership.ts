@@ -4,6 +4,7 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
+import type { KommanderNode } from '../../../node/shared/api/node.ts';
 import type { MembershipChange } from '../../../ports/calls.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -64,8 +65,8 @@ export function changeMembers(
     { ...wanted },
   );
   const { confIndex } = raft;
-  calledProcess.clock.input(() => {
-    calledProcess.node?.changeMembership(partitionId, changes, { forward: !isLeader }).then(
+  callForChange(world, calledProcess, (node) =>
+    node.changeMembership(partitionId, changes, { forward: !isLeader }).then(
       (result) => {
         if (promotes) world.coverage.learnerPromoted += 1;
         if (removesLeader) world.coverage.leaderRemoved += 1;
@@ -76,8 +77,19 @@ export function changeMembers(
       },
       (error: unknown) =>
         checkNotChanged(world, error, { partitionId, wanted, asked: calledProcess, confIndex }),
-    );
-  });
+    ),
+  );
+}
+
+function callForChange(
+  world: World,
+  nodeProcess: NodeProcess,
+  call: (node: KommanderNode) => Promise<unknown>,
+): void {
+  const { promise: answered, resolve } = Promise.withResolvers<void>();
+  world.memberChanges.busyCount += 1;
+  callNode(world, nodeProcess, (node) => call(node).finally(resolve));
+  void Promise.race([answered, nodeProcess.end]).then(() => world.memberChanges.busyCount--);
 }
 
 /** Asks the leader for these voters and no learners. */
@@ -90,7 +102,7 @@ export function changeVoters(
   if (leader === undefined) return;
   const changes = changesToReach(world.settings.nodeIds, { voters, learners: [] });
   world.wantedVoters.push({ partitionId, voters });
-  callNode(world, leader, (node) => node.changeMembership(partitionId, changes));
+  callForChange(world, leader, (node) => node.changeMembership(partitionId, changes));
 }
 
 /**

@@ -11,6 +11,7 @@ import {
   degradedStates,
   fleetStates,
   rangeStates,
+  shortcutStates,
   standbyStates,
   trialStates,
 } from './coverage.ts';
@@ -161,6 +162,13 @@ const swarmPromises: readonly CoverageState[] = [
   'logOnlyHeld',
 ];
 
+/** A transfer ends all batching, and in a joint configuration every voter confirms reads. */
+const impossibleShortcuts: readonly CoverageState[] = [
+  'appendHeldInTransfer',
+  'appendsJoinedInTransfer',
+  'roundHeldInJoint',
+];
+
 function profile(parts: Partial<FaultProfile> & Pick<FaultProfile, 'weights'>): FaultProfile {
   return {
     offPercent: 30,
@@ -181,6 +189,7 @@ export type ProfileName =
   | 'disk'
   | 'membership'
   | 'snapshots'
+  | 'shortcuts'
   | 'pauses'
   | 'moments'
   | 'images'
@@ -296,6 +305,18 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
       'rotServed',
       'rotRestored',
     ],
+  }),
+  /** Busy leaders during membership changes, snapshots and transfers. */
+  shortcuts: profile({
+    weights: { membership: 30, transfer: 12, isolate: 6, crash: 2, slowDisk: 12, slowLink: 3 },
+    offPercent: 15,
+    gapMs: [80, 200],
+    noiseMax: 20,
+    trailingEntries: [0],
+    checkpointEntries: [20, 60],
+    promises: (Object.keys(shortcutStates) as CoverageState[]).filter(
+      (state) => !impossibleShortcuts.includes(state),
+    ),
   }),
   /** Paused processes, clocks that jump, and slow connections. */
   pauses: profile({

@@ -136,7 +136,7 @@ async function openProcess(world: World, nodeProcess: NodeProcess): Promise<void
     ({ replicas }) =>
       Object.assign(replicas, {
         thresholds: drawnThresholds(world.settings.seed),
-        onShortcut: countShortcut.bind(undefined, world),
+        onShortcut: countShortcut.bind(undefined, world, nodeProcess),
       }),
   );
   world.storeHomes.push(layers.settings.storeHome);
@@ -431,6 +431,8 @@ function onTraceEvent(
   switch (event.type) {
     case 'sent':
       if ('to' in event.message) noteMade(nodeProcess, partitionId, event.message);
+      if (event.message.type === 'installSnapshot')
+        announceFaultPoint(world, 'sendingSnapshot', partitionId, nodeProcess);
       return;
     case 'received':
       return;

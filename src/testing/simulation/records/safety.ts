@@ -207,8 +207,8 @@ function checkMatchesHardState({ safety, record, watch, raft }: Replica): void {
 }
 
 /**
- * A change takes effect when it is applied. A replica that is two changes behind could join a quorum
- * that shares no voter with a present one, so this is checked before any damage is done.
+ * A change takes effect when it is applied. A replica that is two changes behind could join a
+ * quorum that shares no voter with a present one, so this is checked before any damage is done.
  */
 function checkStoredChanges({ safety, record, watch }: Replica): void {
   const { partitionId, changes } = record;

@@ -38,6 +38,7 @@ export async function heal(world: World, clients: Clients): Promise<void> {
   }
   // Wait for pending operations. Each ends at the latest when its client times out.
   await waitFor(world, clients, 'a client');
+  await waitFor(world, world.memberChanges, 'a membership change');
   await waitUntilSettled(world);
   if (world.ranges?.hasPlacements) await checkBalancer(world);
   await world.activeModel?.finish();

@@ -365,6 +365,7 @@ function newWorld(
     invariant: options.invariant,
     baseQuality,
     wantedVoters: [],
+    memberChanges: { busyCount: 0 },
     machineFaults: [],
     formerMembers: new Set(),
     alteredDigests: new Set(),

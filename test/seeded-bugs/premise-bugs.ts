@@ -1,0 +1,102 @@
+// Bugs that break a premise of the node's shortcuts, of membership changes, or of a replica's life.
+
+import type { SeededBug } from './bug.ts';
+
+/** For a bug that a file of tests finds. */
+function foundBy(test: string): Pick<SeededBug, 'profile' | 'seed' | 'test'> {
+  return { profile: 'membership', seed: 1, test };
+}
+
+const bySearch = foundBy('test/raft/search/search.test.ts');
+const byMajorities = foundBy('test/node/membership/working-majority.test.ts');
+
+export const premiseBugs: readonly SeededBug[] = [
+  {
+    id: 'commit-index-lowered',
+    says: 'A busy leader sends its appends with an earlier commit index.',
+    profile: 'shortcuts',
+    seed: 1,
+    places: [
+      {
+        function: 'tryBatch',
+        change: {
+          first:
+            'if (partition.batching?.isActive) next = { ...next, leaderCommit: Math.min(next.leaderCommit, partition.batching.dueIndex) };',
+        },
+      },
+    ],
+  },
+  {
+    id: 'follower-trusts-a-lowered-commit',
+    says: 'A follower stores two membership changes without knowing that the first is committed.',
+    ...bySearch,
+    places: [{ function: 'commitEarlierChanges', change: { returns: 'undefined' } }],
+  },
+  {
+    id: 'former-leader-holds-appends',
+    says: 'A leader that steps down keeps the appends that it has held back.',
+    profile: 'shortcuts',
+    seed: 1,
+    places: [{ function: 'handOut', beside: 'runTurn', change: { without: 'sendHeldAppends' } }],
+  },
+  {
+    id: 'vote-request-tells-no-commit',
+    says: 'A new voter does not learn of its promotion from a candidate.',
+    ...bySearch,
+    places: [{ function: 'handleRequestVote', change: { without: 'learnCommitted' } }],
+  },
+  {
+    id: 'priority-0-has-no-timeout',
+    says: 'A replica of priority 0 campaigns only after it has refused a vote.',
+    ...bySearch,
+    places: [
+      {
+        function: 'isCampaignDue',
+        change: { first: 'if (state.config.priority === 0) return false;' },
+      },
+    ],
+  },
+  {
+    id: 'bootstrap-is-not-confirmed',
+    says: 'A node forms the cluster as soon as it has heard of every member.',
+    ...foundBy('test/node/membership/bootstrap-record.test.ts'),
+    places: [{ function: 'unconfirmedMembers', change: { condition: 'always' } }],
+  },
+  {
+    id: 'heir-gets-no-doubt',
+    says: 'A split or merge frees a diverged state from its doubt.',
+    ...foundBy('test/node/divergence/heirs.test.ts'),
+    places: [{ function: 'passDoubtTo', change: { returns: 'undefined' } }],
+  },
+  {
+    id: 'empty-log-skips-a-split',
+    says: 'An empty replica takes a snapshot from after a split that is still running.',
+    ...foundBy('test/node/partitions/splits-and-merges.test.ts'),
+    places: [
+      {
+        function: 'isTooEarly',
+        change: { first: 'if (arguments[1].raft.log.lastIndex === 0) return false;' },
+      },
+    ],
+  },
+  {
+    id: 'new-voters-need-not-store',
+    says: 'A membership change counts on a voter that stores nothing.',
+    ...byMajorities,
+    places: [{ function: 'stores', beside: 'probeVoters', change: { returns: 'true' } }],
+  },
+  {
+    id: 'new-voters-need-not-apply',
+    says: 'A membership change counts on a voter that does not have the state.',
+    ...byMajorities,
+    places: [
+      { function: 'probeOf', beside: 'probeVoters', change: { property: 'appliedIndex', is: '0' } },
+    ],
+  },
+  {
+    id: 'outage-is-an-absence',
+    says: 'A node believes the absences that a peer without the option voters has counted.',
+    ...foundBy('test/node/membership/standbys.test.ts'),
+    places: [{ function: 'learnAbsences', change: { condition: 'never', at: 3 } }],
+  },
+];
