@@ -14,7 +14,7 @@ import { nodeCalls } from './calls.ts';
 import { storeStops } from './closing.ts';
 import { checkJoinOption, firstStateOf, listenForFormerCluster } from './control/index.ts';
 import type { Layers } from './layers.ts';
-import { checkMachineStores, closeStores, noteLogIds } from './own-stores.ts';
+import { closeStores, noteLogIds } from './own-stores.ts';
 import { ownReplicaId } from './peers/index.ts';
 import { attachLayers, enterCluster, newPresence } from './presence.ts';
 import { restoreMachines } from './replays.ts';
@@ -23,6 +23,7 @@ import {
   checkBuilds,
   measureMemory,
   noteStoreTrouble,
+  removeLeftoverFolders,
   resumeDoubts,
   runStart,
   stopReplica,
@@ -107,8 +108,8 @@ export async function openLayers(
     await runStart(layers.replicas, async () => {
       await checkBuilds(layers.replicas);
       await restoreMachines(layers);
+      await removeLeftoverFolders(layers.replicas, contents.meta);
     });
-    checkMachineStores(layers);
     measureMemory(layers.replicas, true);
     openedResources.add(options.transport);
     const calls = nodeCalls(layers, publicNodeOf(layers));

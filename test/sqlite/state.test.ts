@@ -181,6 +181,22 @@ test('a database of another log is refused and left alone, and a lost one is not
   assert.equal(await first.drive(first.at('a').count()), names.length);
 });
 
+test('an older copy of a database gets the entries that the log still has (slow)', async () => {
+  await using cluster = await opened(1);
+  await cluster.drive(cluster.at('a').open('hamlet'));
+  await cluster.close('a');
+  const older = `${cluster.directoryOf('a')}-older`;
+  cpSync(cluster.directoryOf('a'), older, { recursive: true });
+  await cluster.start('a');
+  await fill(cluster);
+  await cluster.drive(cluster.node('a').checkpoint(1));
+  const all = () => cluster.drive(Promise.all(names.map((name) => cluster.at('a').show(name))));
+  const expected = await all();
+  await cluster.close('a');
+  await cluster.start('a', { stateDirectory: older });
+  assert.deepEqual(await all(), expected);
+});
+
 test("a recovered cluster continues with a copy of the survivor's database (slow)", async () => {
   await using old = await opened(3);
   await fill(old);

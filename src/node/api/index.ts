@@ -19,6 +19,7 @@ export { withAdviceOnPort } from './diagnosis/port-advice.ts';
 export { noteRegistryFailure } from './diagnosis/registry-rules.ts';
 export { tickHealing } from './divergence/automatic-rebuild.ts';
 export { verify } from './divergence/comparison-on-demand.ts';
+export { tickLostStores } from './divergence/lost-stores.ts';
 export { rebuild } from './divergence/rebuild.ts';
 export { awaitEntry, feedOf } from './feed/feed.ts';
 export { metricsOf } from './metrics/current-values.ts';

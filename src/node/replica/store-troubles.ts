@@ -1,4 +1,4 @@
-// Handles the problems that a service's own database reports: damaged, unusable, full or locked. A
+// Handles the problems of a state machine's own store: damaged, unusable, full or locked. A
 // replica whose store is damaged keeps its log and its vote, so the partition has no fewer voters.
 // If the store is unusable, the replica skips the entries of the machine and leaves its callers to
 // the leader, until a copy replaces its state (`api/divergence/automatic-rebuild.ts`).

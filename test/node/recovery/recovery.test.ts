@@ -282,7 +282,7 @@ test('survivors of different clusters, the same node twice, and a node without a
 test('a machine with its own store needs the one that the plan names', async () => {
   let storedIndex = 0;
   const machine = () => ({ ...journal(), appliedIndex: () => storedIndex });
-  await using old = await opened({ nodes: 1, machine });
+  await using old = await opened({ nodes: 1, machine, settings: { trailingEntries: 0 } });
   const { index } = await old.drive(old.node('a').replicate(1, 'put', text('one')));
   storedIndex = index;
   await old.drive(old.node('a').checkpoint(1));

@@ -248,20 +248,6 @@ test('a snapshot for a peer that is older than a later checkpoint is taken again
   assert.equal(names.length, 1, 'and the older ones are gone');
 });
 
-test('a machine whose disk does not have what the log has let go of keeps its node from opening', async () => {
-  const { cluster, disk } = onDisk();
-  await using _ = cluster;
-  await cluster.openAll();
-  await cluster.makeLeader('a');
-  await write(cluster, 'a', 5);
-  await checkpoint(cluster, 'a');
-  await cluster.crash('b');
-  Object.assign(disk('b'), { synced: nothing, written: nothing });
-  const error = await cluster.driveFailure(cluster.open('b'));
-  assert.equal(error.code, 'APPLY_FAILED');
-  assert.match(error.message, /the store was lost/);
-});
-
 test('a restore that was broken off by a crash is done again at the next start', async () => {
   const { cluster, disk } = onDisk();
   await using _ = cluster;

@@ -57,11 +57,12 @@ export function tickHealing(api: Api): void {
     const previousHealing = autoRebuilds.get(partition.id);
     const isRecent =
       previousHealing !== undefined && nowMs(api) - previousHealing.seenMs < healingLimits.forgetMs;
-    const rebuildState = isRecent
+    const rebuildState: RebuildState = isRecent
       ? previousHealing
       : { count: 0, replacedCount: 0, dueMs: 0, seenMs: 0, failure: undefined };
     rebuildState.seenMs = nowMs(api);
     autoRebuilds.set(partition.id, rebuildState);
+    if (rebuildState.isLost) continue;
     if (rebuildingIds.has(partition.id) || rebuildingIds.size >= healingLimits.underWayMax)
       continue;
     if (rebuildState.count >= healingLimits.attemptsMax || nowMs(api) < rebuildState.dueMs)

@@ -27,6 +27,8 @@ export interface RebuildState {
   seenMs: number;
   /** Why the last attempt has failed, if it has. */
   failure: string | undefined;
+  /** The store of every other replica is unusable too. */
+  isLost?: boolean;
 }
 
 export interface Api extends Shared {

@@ -157,7 +157,10 @@ export function checkPartitions(
     );
   // After a restore or recovery, the initial map may have named machines. `count` then covers the
   // partitions of all of them, and cannot be compared with the option.
-  if (requiresPartitions && count !== partitions && map.machines.length === 0) {
+  if (!requiresPartitions || map.machines.length > 0) return;
+  // Nor does that map tell with how many of its ids the former cluster was formed.
+  const mayBeFormerCount = genesis.origin !== undefined && partitions < map.nextPartitionId;
+  if (count !== partitions && !mayBeFormerCount) {
     throw invalidOption('partitions', `is ${partitions}, but the cluster was formed with ${count}`);
   }
 }

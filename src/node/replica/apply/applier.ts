@@ -96,8 +96,7 @@ export function runApplier(replicas: Replicas, partition: Partition): void {
  *
  * - This node has deleted the replica's state (`isEmptied`), and no snapshot has replaced it yet.
  * - The machine's own store, such as an SQLite database, is unusable, or turns out to be during the
- *   unit. This applies only to stores that also keep results (`recallsResults`). The skipped
- *   entries stay in the log.
+ *   unit. The skipped entries stay in the log.
  */
 function executeOrSkip(
   replicas: Replicas,
@@ -109,8 +108,9 @@ function executeOrSkip(
     queuedUnit.kind === 'entries'
       ? { kind: 'entries', entries: nextBatch(replicas, partition, queuedUnit) }
       : queuedUnit;
-  if (partition.machine?.recallsResults !== true || !usesStore(unit))
-    return execute(replicas, partition, unit);
+  const mayBeUnusable =
+    partition.machine?.recallsResults === true || partition.trouble !== undefined;
+  if (!mayBeUnusable || !usesStore(unit)) return execute(replicas, partition, unit);
   const skipIfUnusable = (error?: unknown): undefined => {
     if (!isUnusable(partition) || partition.stopError !== undefined) throw error;
     const index = skipUnit(replicas, partition, unit);
@@ -326,7 +326,8 @@ export async function restoreApplied(
   endStoreTrouble(replicas, partition);
   // The first state of a split's target may have been in doubt before it arrived.
   if (applyState.lastApplied > 0) forgetOutcomes(replicas, partition);
-  noteRange(keyRange, descriptorOf(data)?.range ?? firstRangeState, index);
+  // A running query notices the restore by this new object.
+  noteRange(keyRange, { ...(descriptorOf(data)?.range ?? firstRangeState) }, index);
   await restoreState(replicas, partition, snapshot);
   enterStage(applyState, stage);
   endSnapshotHold(replicas, partition, storedName(data));

@@ -25,6 +25,7 @@ import { isAtVersion, partitionMoved } from '../range-versions.ts';
 import { awaitedParent } from '../ranges/split.ts';
 import { knownIndex, queryLimitsOf, type Read, submitWaitingRead } from '../reads/consistency.ts';
 import { isReadable, positionOf } from '../reads/reads.ts';
+import { isRestoring } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, isUnusable, type Partition } from '../state/partition.ts';
 import { LocalOrigin, Proposal } from '../state/proposals.ts';
@@ -129,7 +130,7 @@ export async function readHere(
 
 /**
  * Reads, then calls `use`.
- * @throws PARTITION_MOVED also if the range has changed while `use` ran
+ * @throws PARTITION_MOVED also if the range has changed, or the state was restored, while `use` ran
  */
 export async function readAndUse<Result>(
   replicas: Replicas,
@@ -138,6 +139,8 @@ export async function readAndUse<Result>(
   use: (position: ReadResult) => Result | Promise<Result>,
 ): Promise<Result> {
   const position = await readHere(replicas, partition, read, read.rangeVersion);
+  // A restore may have begun since the read was answered.
+  if (isRestoring(partition.applyState)) throw partitionMoved(partition.id);
   const { applied } = partition.keyRange;
   const check = (): void => {
     const isSame = partition.keyRange.applied === applied && replicas.partitions.has(partition.id);

@@ -9,11 +9,12 @@ import type { LogIndex } from '../../../raft/types.ts';
 import { limitsIn, nowMs } from '../../shared/index.ts';
 import { callLeader } from '../leadership/leader-calls.ts';
 import { isLeading } from '../replicas.ts';
+import { hasRawStore } from '../snapshots/own-store.ts';
 import type { Replicas } from '../state/context.ts';
 import { comparisonsOf, type Due } from '../state/divergence.ts';
 import { isRunning, type Partition } from '../state/partition.ts';
 import { compareReplicas, compareTopic, verifyMsMax } from './leader-comparison.ts';
-import { checkpointComparisonId, sampleOf } from './state-sample.ts';
+import { checkpointComparisonId, sampleOf, smallBytesMax } from './state-sample.ts';
 
 /** The time from a write to its comparison. A follower waits as long again before it asks. */
 export const comparisonDelayMs = 25_000;
@@ -47,6 +48,19 @@ export function compareAtCheckpoint(
   if (partition.machine?.stateDigest === undefined || !replicas.settings.compareReplicas) return;
   // No leader will ask for the digest of a checkpoint that is replayed during a start.
   if (replicas.node.isReplaying || partition.raft.progress.size < 2) return;
+  const work = { replicas, partition, deadlineMs: nowMs(replicas) + verifyMsMax };
+  const comparisonState = comparisonsOf(replicas.comparisons, partition.id);
+  const { digestBytes, digestedAtBytes } = comparisonState;
+  const cheapBytesMax = Math.min(smallBytesMax, replicas.settings.checkpointBytes || Infinity);
+  // The checkpoints of a machine with its own store do not become rarer as its state grows. So a
+  // costly digest waits until as many bytes were written. Each replica counts from its own start,
+  // so the leader decides, and asks the others.
+  if (hasRawStore(partition) && digestBytes > cheapBytesMax) {
+    const { appliedBytes } = partition.retention;
+    if (!isLeading(replicas, partition) || appliedBytes - digestedAtBytes < digestBytes) return;
+    comparisonState.digestedAtBytes = appliedBytes;
+    return trackComparison(replicas, partition, compareReplicas(work, { kind: 'call' }));
+  }
   const sampleRequest = {
     partitionId: partition.id,
     index,
@@ -56,7 +70,6 @@ export function compareAtCheckpoint(
   // Every replica computes its digest now, unasked, while its state is still at the checkpoint.
   void sampleOf(replicas, partition, { ...sampleRequest, comparisonId: checkpointComparisonId });
   if (!isLeading(replicas, partition)) return;
-  const work = { replicas, partition, deadlineMs: nowMs(replicas) + verifyMsMax };
   trackComparison(replicas, partition, compareReplicas(work, { kind: 'checkpoint', index }));
 }
 

@@ -18,9 +18,11 @@ import { shrink } from '../../../raft/raft.ts';
 import type { SnapshotDescriptor } from '../../shared/index.ts';
 import { isBorrowed } from '../../shared/index.ts';
 import { deliverBelowBase } from '../apply/delivery.ts';
+import { tryReplayIntoStore } from '../apply/store-replay.ts';
 import { noteServedByPeer } from '../lag/lagging-replica.ts';
 import { machineFailed, missingVersionOf } from '../machine-failed.ts';
 import { isAtVersion, routedVersion } from '../range-versions.ts';
+import { stopRetiredStores } from '../ranges/drop-replica.ts';
 import { isCrowded, spaceHere } from '../replicas.ts';
 import { adoptCheaperLog } from '../snapshots/cheaper-log.ts';
 import { restoreBase } from '../snapshots/restoring.ts';
@@ -47,6 +49,7 @@ export async function restoreAll(
   onBase: (partition: Partition) => Promise<void>,
 ): Promise<void> {
   await openSnapshots(replicas);
+  stopRetiredStores(replicas);
   const served = [...replicas.partitions.values()].filter(({ id }) => !unservedError(replicas, id));
   const bases = served.map((each) => [each, each.storage.durableBase] as const);
   // The source may replay a split long before the loop below reaches the target. So a partition
@@ -127,7 +130,8 @@ async function beginRestore(replicas: Replicas, [partition, descriptor]: FirstBa
   replicas.events.emit('restoreStarted', { partitionId: partition.id });
   // A replayed split has just given this partition a state, and restores that state itself.
   const isSeeded = descriptor === undefined && partition.storage.durableBase !== undefined;
-  if (!isSeeded) await restoreBase(replicas, partition, partition.storage.durableBase);
+  const tryReplay = (): Promise<boolean> => tryReplayIntoStore(replicas, partition);
+  if (!isSeeded) await restoreBase(replicas, partition, partition.storage.durableBase, tryReplay);
   // Accounts for the entries that are kept below the base for followers that were down.
   adoptCheaperLog(replicas, partition);
   if (partition.id === 0 && replicas.checkpoints.untakenIndexes.has(0)) {

@@ -23,10 +23,11 @@ import { missingVersionOf } from '../machine-failed.ts';
 import { noReplica } from '../proposals/errors.ts';
 import { isNeededBySplit, partitionMoved } from '../range-versions.ts';
 import { noteCheckpoint } from '../snapshots/checkpoints.ts';
+import { hasRawStore } from '../snapshots/own-store.ts';
 import { emptyMachine } from '../snapshots/range-machine.ts';
 import { endSnapshotReceive } from '../snapshots/receiving.ts';
 import { dropHolds } from '../snapshots/retention.ts';
-import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
+import { trackWork, wantSnapshotFrom } from '../snapshots/snapshots.ts';
 import { adoptSnapshot, forgetLatestSnapshot, sweepSnapshots } from '../snapshots/stored.ts';
 import { isApplierBusy } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
@@ -121,9 +122,19 @@ export function dropRetired(replicas: Replicas): void {
         dropLog(replicas, partition);
     } else if (!isBusy) {
       replicas.ranges.retiredPartitions.delete(partition);
-      void dropState(replicas, partition);
+      trackWork(replicas, dropState(replicas, partition));
     }
   }
+}
+
+/**
+ * Called at the start. The program may delete the stores of the partitions that have left the map,
+ * so none of them may be read. If the final state of a merge's source is not in a snapshot yet, the
+ * target gets the merged state from its leader.
+ */
+export function stopRetiredStores(replicas: Replicas): void {
+  for (const partition of replicas.ranges.retiredPartitions)
+    if (hasRawStore(partition) && !hasSealedBase(partition)) stopRetired(replicas, partition);
 }
 
 function stopRetired(replicas: Replicas, partition: Partition): void {

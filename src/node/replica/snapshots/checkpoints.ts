@@ -56,7 +56,7 @@ function isDue(replicas: Replicas, partition: Partition): boolean {
   // checkpoints.
   return (
     hasReached(partition, { entries, bytes }) &&
-    partition.checkpoints.bytes >= checkpointBytesOf(partition)
+    partition.checkpoints.bytes >= checkpointBytesOf(replicas, partition)
   );
 }
 

@@ -30,9 +30,10 @@ import { closeForReads } from '../state/ranges.ts';
 import { noteStoreTrouble } from '../store-troubles.ts';
 import { enqueueUnit, noteMachineAt } from '../units/queue.ts';
 import { durableIndexOf } from './bases.ts';
-import { hasServiceStore, isStoreUncertain } from './own-store.ts';
+import { hasRawStore, hasServiceStore, noteRestoredIndex } from './own-store.ts';
 import { emptyMachine } from './range-machine.ts';
 import { settleSnapshotWait } from './snapshots.ts';
+import { type FoundStore, judgeStore } from './store-rule.ts';
 import { damagedBase, holdSnapshot, openStored } from './stored.ts';
 import { storedSessionTable } from './stored-sessions.ts';
 
@@ -85,6 +86,12 @@ async function restoreMachine(
   // Such a snapshot has no state: it only says where a log begins whose indexes a restore or
   // recovery has shifted up.
   if (descriptor === undefined && originalIndex(partition.gaps, snapshot.index) === 0) return;
+  const { snapshots, applyState } = partition;
+  snapshots.storeAhead = undefined;
+  snapshots.formerStoreIndex = Math.max(snapshots.formerStoreIndex, applyState.machineIndex);
+  const name = hasRawStore(partition) ? descriptor?.stored?.name : undefined;
+  if (name !== undefined)
+    noteRestoredIndex(replicas, partition, name, descriptor?.machineIndex ?? 0);
   let failure: unknown;
   try {
     // Without the state, this replica would silently diverge from the others.
@@ -116,6 +123,9 @@ async function restoreMachine(
       { code: 'APPLY_FAILED', details: { partitionId: partition.id }, cause: error },
     );
   }
+  // If the last entry of the snapshot is a split or merge, the store may report an earlier one.
+  if (name !== undefined && !replicas.node.isDrained)
+    noteRestoredIndex(replicas, partition, name, (await durableIndexOf(partition, machine)) ?? 0);
   noteRestored(replicas, partition, descriptor);
 }
 
@@ -131,21 +141,23 @@ function noteRestored(
 }
 
 /**
- * At the start, brings the state machine to the state that the log begins with. It keeps the
- * machine's own store if that is recent enough, and otherwise restores the snapshot. If there is
- * neither, the state is lost, and the restore fails. The exception is a service's database in a
- * partition with another voter: it is marked unusable, to be rebuilt from a peer.
+ * At the start, brings the state machine to the state that the log begins with: by its snapshot,
+ * or as `store-rule.ts` decides for a machine with its own store.
  *
+ * @param tryReplay gives the machine the entries from its index up to the base
  * @throws WAL_CORRUPT, APPLY_FAILED
  */
 export async function restoreBase(
   replicas: Replicas,
   partition: Partition,
   descriptor: SnapshotDescriptor | undefined,
+  tryReplay?: () => Promise<boolean>,
 ): Promise<void> {
-  const { machine } = partition;
+  const { machine, snapshots } = partition;
   const snapshot = partition.snapshots.latest;
   if (partition.keyRange.applied.isEmptied) {
+    if (machine !== undefined && machine._deleteStore === undefined && hasRawStore(partition))
+      snapshots.formerStoreIndex = (await durableIndexOf(partition, machine)) ?? 0;
     // The replica was removed from this node. A crash may have come before the machine's own store
     // was emptied.
     if (machine?.appliedIndex !== undefined) await emptyMachine(replicas, partition);
@@ -163,7 +175,7 @@ export async function restoreBase(
     await restoreSessionTable(replicas, partition, () =>
       storedSessionTable(replicas, partition, descriptor),
     );
-  const isLogEmpty = partition.raft.log.lastIndex === 0;
+  const { commitIndex, lastIndex } = partition.raft.log;
   const neededIndex = descriptor?.machineIndex ?? 0;
   let durableIndex: LogIndex | undefined;
   try {
@@ -173,35 +185,46 @@ export async function restoreBase(
     if (!isUnusable(partition)) throw error;
     return noteMachineAt(partition, neededIndex);
   }
-  // The index of the machine's own store does not show which ranges it has given or taken; only the
-  // log did, and the log is lost. So refuse a non-empty store with an empty log.
-  if (isLogEmpty && machine?.restoreRange !== undefined && (durableIndex ?? 0) > 0)
-    throw storeWithoutLog(partition);
-  if (
-    durableIndex !== undefined &&
-    durableIndex >= neededIndex &&
-    !isStoreUncertain(partition, durableIndex)
-  ) {
-    noteMachineAt(partition, durableIndex);
-    return reviewVersion(replicas, partition);
+  if (machine === undefined || durableIndex === undefined) {
+    if (snapshot !== undefined) return restoreMachine(replicas, partition, snapshot);
+    if (descriptor === undefined) return;
+    throw storeLost(partition, neededIndex, 'its state machine has no store of its own');
   }
-  if (snapshot !== undefined) return restoreMachine(replicas, partition, snapshot);
-  if (descriptor === undefined) return;
-  if (hasServiceStore(partition) && durableIndex !== undefined && hasOtherVoter(partition)) {
-    const message = `the database of partition ${partition.id} ends at entry ${durableIndex}, but the log starts after entry ${neededIndex}: a file was lost or replaced`;
-    noteMachineAt(partition, neededIndex);
-    return noteStoreTrouble(replicas, partition.id, { kind: 'unusable', message });
-  }
-  throw new KommanderError(
-    `the log of partition ${partition.id} starts after entry ${neededIndex}, but ${durableIndex === undefined ? 'its state machine has no store of its own' : `the state machine's store ends at entry ${durableIndex}`}: the store was lost or replaced; restore it, or replace the node`,
-    { code: 'APPLY_FAILED', details: { partitionId: partition.id, index: neededIndex } },
-  );
+  snapshots.formerStoreIndex = durableIndex;
+  const found = { index: durableIndex, neededIndex, commitIndex, lastIndex };
+  const way = judgeStore(replicas, partition, found);
+  if (way === 'restore' && snapshot !== undefined)
+    return restoreMachine(replicas, partition, snapshot);
+  noteMachineAt(partition, durableIndex);
+  if (way === 'rebuild' || (way === 'replay' && !(await tryReplay?.())))
+    return awaitRebuild(replicas, partition, found);
+  // The log may drop the replayed entries at any time, so let the store sync them.
+  if (way === 'replay') await durableIndexOf(partition, machine);
+  noteMachineAt(partition, Math.max(durableIndex, neededIndex));
+  reviewVersion(replicas, partition);
 }
 
-function storeWithoutLog({ id: partitionId }: Partition): KommanderError {
+/** Marks the store as unusable, so that a peer's state replaces it. @throws APPLY_FAILED */
+function awaitRebuild(
+  replicas: Replicas,
+  partition: Partition,
+  { index, neededIndex }: FoundStore,
+): void {
+  if (!hasOtherVoter(partition))
+    throw storeLost(partition, neededIndex, `the state machine's store ends at entry ${index}`);
+  const message = `the database of partition ${partition.id} ends at entry ${index}, but the log starts after entry ${neededIndex}: a file was lost or replaced`;
+  if (hasServiceStore(partition)) noteMachineAt(partition, neededIndex);
+  noteStoreTrouble(replicas, partition.id, { kind: 'unusable', message });
+}
+
+function storeLost(
+  { id: partitionId }: Partition,
+  index: LogIndex,
+  reason: string,
+): KommanderError {
   return new KommanderError(
-    `the log of partition ${partitionId} is empty, but the store of its state machine is not. If the data directory was emptied, delete that store too and restart the node`,
-    { code: 'APPLY_FAILED', details: { partitionId } },
+    `the log of partition ${partitionId} can be replayed only after entry ${index}, but ${reason}: the store was lost or replaced; put it back, or restore a backup`,
+    { code: 'APPLY_FAILED', details: { partitionId, index } },
   );
 }
 

@@ -20,6 +20,7 @@ import { stopPartition } from '../failure.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { enqueueUnit } from '../units/queue.ts';
+import { hasLastingStore } from './own-store.ts';
 
 /** Snapshots that are checked at a time. */
 const checksMax = 32;
@@ -98,8 +99,8 @@ export function lastSnapshotBytes({ snapshots, storage }: Partition): number {
  * About the bytes that a checkpoint writes. For a machine with its own store, that is only the
  * session table.
  */
-export function checkpointBytesOf(partition: Partition): number {
-  if (partition.machine?.appliedIndex === undefined) return lastSnapshotBytes(partition);
+export function checkpointBytesOf(replicas: Replicas, partition: Partition): number {
+  if (!hasLastingStore(replicas, partition)) return lastSnapshotBytes(partition);
   return partOf(partition.storage.durableBase, sessionTablePart)?.byteLength ?? 0;
 }
 

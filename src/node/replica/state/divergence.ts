@@ -48,6 +48,9 @@ export interface ReplicaComparisons {
   agreedIndex: LogIndex | undefined;
   /** A digest of its state must read too many bytes for comparisons between checkpoints. */
   isLarge: boolean;
+  /** The work of its last whole digest, in bytes, and the `appliedBytes` of the replica then. */
+  digestBytes: number;
+  digestedAtBytes: number;
   /** The result of the last comparison, whether or not it found a difference. */
   last: Verdict | undefined;
   /** The last verdict, if it found a difference that has not ended. */
@@ -104,6 +107,8 @@ export function comparisonsOf({ replicas }: Comparisons, id: PartitionId): Repli
       comparedIndex: 0,
       agreedIndex: undefined,
       isLarge: false,
+      digestBytes: 0,
+      digestedAtBytes: 0,
       last: undefined,
       difference: undefined,
       failure: undefined,

@@ -45,6 +45,15 @@ export interface Snapshots {
   /** Resolves when no received snapshot is being written. Never rejects. */
   pendingReceive: Promise<void>;
   search: LogSearch | undefined;
+  /** What the metadata says of the machine's own store (`metaKeys.ownStore`); may be empty. */
+  storeNote: string;
+  /** No state that the machine's own store had before its last restore has a higher index. */
+  formerStoreIndex: LogIndex;
+  /**
+   * Set until the last entry of the machine's own store is known to be committed: its index as the
+   * store reports it, and in the stored log.
+   */
+  storeAhead: { readonly index: LogIndex; readonly logIndex: LogIndex } | undefined;
 }
 
 /**
@@ -74,6 +83,9 @@ export function newSnapshots(latest: Snapshot | undefined): Snapshots {
     draftName: undefined,
     pendingReceive: resolved,
     search: undefined,
+    storeNote: '',
+    formerStoreIndex: 0,
+    storeAhead: undefined,
   };
 }
 

@@ -548,7 +548,8 @@ export interface KommanderNode
 
   /**
    * Transfers the node's leaderships, finishes accepted writes within a time limit, and frees all
-   * resources. Idempotent.
+   * resources. It waits for a running `apply` for 2 s, or for 10 s if the raw machine has a store
+   * of its own. Idempotent.
    */
   close(): Promise<void>;
 }

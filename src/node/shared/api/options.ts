@@ -146,9 +146,9 @@ export interface NodeOptions {
    */
   readonly evidenceDirectory?: string;
   /**
-   * The directory for the [states in SQLite](docs/build/large-state.md), which belong to this
-   * node's log. If the log is in memory and this option is missing, they go to a temporary
-   * directory.
+   * The directory for the [states in SQLite](docs/build/large-state.md) and the stores of
+   * [machines on disk](docs/low-level/machines-on-disk.md), which belong to this node's log. If the
+   * log is in memory and this option is missing, they go to a temporary directory.
    */
   readonly stateDirectory?: string;
 

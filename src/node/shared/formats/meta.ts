@@ -55,6 +55,11 @@ export const metaKeys = {
   untakenEntry: 'untaken-entry-',
   /** With a partition's id after it: the program's last checkpoint in its restored log. */
   restoredCheckpoint: 'restored-checkpoint-',
+  /**
+   * With a partition's id after it, as UTF-8: `refused` or the name of a snapshot, and the index at
+   * which the machine's own store is refused, or has that snapshot (`snapshots/own-store.ts`).
+   */
+  ownStore: 'own-store-',
   /** The sets of machines that the cluster has run (`replica/images.ts`). */
   images: 'images',
   /** How old the entries of the session tables are (`sessions/ages.ts`). */
