@@ -38,6 +38,7 @@ const usage = `npm run sim -- [options]
   --faults LIST    only these faults of the plan, by number: 3,17,40; or "none"
   --operations N   operations of a client at most
   --no-compare     replicas are not compared by their digests
+  --on-disk        every state machine has a store of its own (without --model)
   --shrink         makes a failing run smaller, and prints the command for it
   --trace FILE     writes all events of the run of one seed as NDJSON
   --evidence DIR   writes what the replicas of a broken partition did last, for "kommander replay FILE"
@@ -59,6 +60,7 @@ const args = parsed(
         faults: { type: 'string' },
         operations: { type: 'string' },
         'no-compare': { type: 'boolean', default: false },
+        'on-disk': { type: 'boolean', default: false },
         shrink: { type: 'boolean', default: false },
         trace: { type: 'string' },
         evidence: { type: 'string' },
@@ -83,6 +85,7 @@ interface SeedOutcome {
 
 const modelName = args.model ?? (args.profile === 'everything' ? 'everything' : undefined);
 const model = modelName === undefined ? undefined : await modelOf(modelName);
+if (args['on-disk'] && model !== undefined) fail('--on-disk cannot be given with a model');
 const profile = profileOf(args.profile ?? model?.profiles[0] ?? 'quick');
 const firstSeed = args.seed === undefined ? 1 : whole('seed', args.seed, 0);
 const seedCount = seedCountOf();
@@ -271,9 +274,14 @@ async function runSeed(seed: number): Promise<SeedOutcome> {
 }
 
 function proofOf(seed: number, over: ReturnType<typeof overrides>): ModelSimulation {
+  const onDisk = args['on-disk'] && ({ machines: 'onDisk' } as const);
   const proof =
     model === undefined
-      ? { ...keyValueProof(seed, profile, over), counts: {}, endsWithFailover: true }
+      ? {
+          ...keyValueProof(seed, profile, { ...over, ...onDisk }),
+          counts: {},
+          endsWithFailover: true,
+        }
       : modelProof(model, seed, profile, over);
   return args['no-compare']
     ? { ...proof, settings: { ...proof.settings, compareReplicas: false } }
@@ -320,6 +328,7 @@ function commandOf(
     `npm run sim -- --profile ${profile} --seed ${seed}`,
     ...(args.model === undefined ? [] : [`--model ${args.model}`]),
     ...(args['no-compare'] ? ['--no-compare'] : []),
+    ...(args['on-disk'] ? ['--on-disk'] : []),
     ...(durationMs === undefined ? [] : [`--duration ${durationMs}`]),
     ...(faults === undefined ? [] : [`--faults ${faults === '' ? 'none' : faults}`]),
     ...(operations === undefined ? [] : [`--operations ${operations}`]),

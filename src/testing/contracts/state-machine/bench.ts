@@ -2,6 +2,7 @@
 // entries that are drawn from a seed.
 
 import assert from 'node:assert/strict';
+import { must } from '../../../base/assert.ts';
 import { type Random, seededRandom } from '../../../base/random.ts';
 import type { CommittedEntry, SnapshotBytes, StateMachine } from '../../../ports/state-machine.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -9,6 +10,7 @@ import { jsonCodec } from '../../../services/data/json-codec.ts';
 import { instanceOf, type Machine as TypedMachine } from '../../../services/machine.ts';
 import type { Specimen } from '../../determinism/differences.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../snapshot-bytes.ts';
+import type { StoreDirectories } from './store-directories.ts';
 
 /** What a proposer would write: the type and the data of an entry. */
 export interface SampleCommand {
@@ -38,6 +40,24 @@ export interface StateMachineSubject<Machine extends StateMachine = StateMachine
    * machine's queries without an argument.
    */
   query?(random: Random): Uint8Array;
+  /**
+   * For a machine with `appliedIndex`: closes its store, and returns a new machine on that store.
+   * With `openReplicaStore`, the suite does this by itself.
+   */
+  reopen?(machine: Machine): Machine | Promise<Machine>;
+  /**
+   * For a machine with `appliedIndex`: runs `work`, and returns a new machine for each state in
+   * which a power loss meanwhile could leave the store. These are the state that was synced before
+   * `work` began, and the state after each later transaction. `machine` itself goes on.
+   *
+   * @param newMachine makes a machine with an open, empty store, to copy such a state into. The
+   *   suite reopens the returned machines if it can
+   */
+  losePower?(
+    machine: Machine,
+    work: () => Promise<void>,
+    newMachine: () => Promise<Machine>,
+  ): Promise<readonly Machine[]>;
   /** Frees what the factory made. Called once, after the test. */
   dispose?(): Promise<void>;
 }
@@ -53,13 +73,16 @@ export interface MachineUnderTest {
   /** The result of every entry that was applied so far, in order. */
   readonly results: unknown[];
   state(): Promise<unknown>;
+  /** The hooks of the subject; undefined if it lacks them. */
+  readonly reopen: (() => Promise<MachineUnderTest>) | undefined;
+  readonly losePower: ((work: () => Promise<void>) => Promise<MachineUnderTest[]>) | undefined;
 }
 
 /** The machines, entries and random numbers of one seed, with which a rule works. */
 export interface Bench {
   readonly specimen: Specimen;
   /** A fresh machine under test, in its initial state. */
-  newMachine(): MachineUnderTest;
+  newMachine(): Promise<MachineUnderTest>;
   /** The commands of this seed as committed entries, in fresh objects and buffers. */
   entries(placing?: EntryOptions): CommittedEntry[];
   /** Other valid commands, at later indexes of the log. */
@@ -81,33 +104,54 @@ export const otherFirstIndex = 1_000_000;
 /** The machines, entries and random numbers of one seed, with which a rule works. */
 export function benchOf<Machine extends StateMachine>(
   subject: StateMachineSubject<Machine>,
+  stores: StoreDirectories,
   options: { readonly seed: number; readonly commandCount: number },
 ): Bench {
   const { seed, commandCount } = options;
   const draw = (from: number, firstIndex: number, entryOptions: EntryOptions): CommittedEntry[] =>
     drawEntries(subject, { seed: from, commandCount, firstIndex, entryOptions });
-  const state = async (machine: Machine): Promise<unknown> =>
-    subject.state === undefined
+  const state = async (machine: Machine): Promise<unknown> => {
+    // The machines of the specimen are made synchronously, and first asked for their state.
+    await stores.open(machine);
+    return subject.state === undefined
       ? new Uint8Array(await snapshotOf(machine))
       : await subject.state(machine);
+  };
+  const newMachine = (path?: string): Promise<Machine> => stores.open(subject.machine(), path);
+  const underTest = (machine: Machine): MachineUnderTest => {
+    const results: unknown[] = [];
+    const isManaged = machine.openReplicaStore !== undefined;
+    const reopen = async (): Promise<MachineUnderTest> =>
+      underTest(
+        await (isManaged
+          ? newMachine(await stores.close(machine))
+          : must(subject.reopen?.(machine), 'reopen returns a machine')),
+      );
+    const losePower = async (work: () => Promise<void>): Promise<MachineUnderTest[]> => {
+      const survivors = ((await subject.losePower?.(machine, work, () => newMachine())) ?? []).map(
+        underTest,
+      );
+      assert.ok(survivors.length > 0, 'losePower returns at least the state that was synced');
+      return Promise.all(survivors.map(async (each) => each.reopen?.() ?? each));
+    };
+    return {
+      machine,
+      results,
+      async apply(entries) {
+        const answer: readonly unknown[] | void = await machine.apply(entries);
+        if (answer === undefined) return;
+        assert.equal(Array.isArray(answer), true, 'apply returns an array, or nothing');
+        assert.equal(answer.length, entries.length, 'apply returns one result per entry');
+        results.push(...answer);
+      },
+      state: () => state(machine),
+      reopen: isManaged || subject.reopen !== undefined ? reopen : undefined,
+      losePower: subject.losePower && losePower,
+    };
+  };
   return {
     specimen: { machine: () => subject.machine(), state },
-    newMachine() {
-      const machine = subject.machine();
-      const results: unknown[] = [];
-      return {
-        machine,
-        results,
-        async apply(entries) {
-          const answer: readonly unknown[] | void = await machine.apply(entries);
-          if (answer === undefined) return;
-          assert.equal(Array.isArray(answer), true, 'apply returns an array, or nothing');
-          assert.equal(answer.length, entries.length, 'apply returns one result per entry');
-          results.push(...answer);
-        },
-        state: () => state(machine),
-      };
-    },
+    newMachine: async () => underTest(await newMachine()),
     entries: (placing = {}) => draw(seed, 1, placing),
     otherEntries: () => draw(seed + 1_000, otherFirstIndex, {}),
     random: () => seededRandom(seed),
@@ -166,7 +210,7 @@ export async function applied(
   bench: Bench,
   batches: readonly (readonly CommittedEntry[])[],
 ): Promise<MachineUnderTest> {
-  const trial = bench.newMachine();
+  const trial = await bench.newMachine();
   for (const batch of batches) await trial.apply(batch);
   return trial;
 }

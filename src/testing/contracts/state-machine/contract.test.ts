@@ -17,6 +17,7 @@ import {
   type StateMachineSubject,
   stateMachineContract,
 } from './contract.ts';
+import { defineStores } from './stores.ts';
 
 /**
  * Registers "0" … "9" with bytes in them. A command's type is the register's name; no data clears
@@ -516,7 +517,10 @@ test('there is a broken machine for every rule of the contract', () => {
     async () => subjectOf(() => new Registers()),
     { seeds: [1] },
   );
-  assert.deepEqual(names.sort(), Object.keys(broken).sort());
+  // stores.test.ts has the broken machines for the rules of stores.
+  const storeRules: string[] = [];
+  defineStores((name) => storeRules.push(name), false);
+  assert.deepEqual(names.sort(), [...Object.keys(broken), ...storeRules].sort());
 });
 
 for (const [rule, machines] of Object.entries(broken)) {

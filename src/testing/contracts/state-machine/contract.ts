@@ -14,7 +14,7 @@ import { dependenceText, findDependence } from '../../determinism/dependence.ts'
 import { shown } from '../../determinism/differences.ts';
 import { withDisguises } from '../../determinism/disguises.ts';
 import { bytesOfSnapshot } from '../../snapshot-bytes.ts';
-import { type ContractRunner, rulesOf } from '../runner.ts';
+import { type ContractRunner, rulesOf, withCleanUp } from '../runner.ts';
 import {
   applied,
   type Bench,
@@ -28,6 +28,8 @@ import {
 } from './bench.ts';
 import { defineStateReports } from './figures.ts';
 import { defineRanges } from './ranges.ts';
+import { StoreDirectories } from './store-directories.ts';
+import { defineStores } from './stores.ts';
 
 export type { StateMachineSubject } from './bench.ts';
 
@@ -59,21 +61,27 @@ export function stateMachineContract<Machine extends StateMachine>(
   const withSubject = rulesOf(runner, open);
   for (const seed of seeds) {
     const rule: Rule = (name, body) =>
-      withSubject(`${name} (seed ${seed})`, (subject) =>
-        body(benchOf(subject, { seed, commandCount: commandsPerSeed })),
-      );
+      withSubject(`${name} (seed ${seed})`, (subject) => {
+        const stores = new StoreDirectories();
+        const bench = benchOf(subject, stores, { seed, commandCount: commandsPerSeed });
+        return withCleanUp(
+          () => body(bench),
+          () => stores.dispose(),
+        );
+      });
     defineApply(rule);
     defineClients(rule);
     defineStateReports(rule);
     if (snapshots) defineSnapshots(rule);
     else defineNoSnapshots(rule);
     if (ranges) defineRanges(rule);
+    if (snapshots) defineStores(rule, ranges);
   }
 }
 
 function defineApply(rule: Rule): void {
   rule('the commands change the state', async (bench) => {
-    const tested = bench.newMachine();
+    const tested = await bench.newMachine();
     const first = await tested.state();
     await tested.apply(bench.entries());
     assert.notDeepStrictEqual(await tested.state(), first, 'otherwise no rule says anything');
@@ -115,7 +123,7 @@ function defineApply(rule: Rule): void {
   });
 
   rule('an empty batch changes nothing', async (bench) => {
-    const tested = bench.newMachine();
+    const tested = await bench.newMachine();
     const [first = [], ...rest] = randomBatchesOf(bench.entries(), bench.random());
     await tested.apply([]);
     await tested.apply(first);
@@ -135,7 +143,7 @@ function defineApply(rule: Rule): void {
     const how = kind === 'bytes' ? 'a plain view' : 'a Node.js buffer';
     rule(`what is kept of an entry's data is a copy, when it comes as ${how}`, async (bench) => {
       const untouched = await applied(bench, [bench.entries({ kind })]);
-      const tested = bench.newMachine();
+      const tested = await bench.newMachine();
       const results: unknown[] = [];
       for (const page of randomBatchesOf(bench.entries({ kind }), bench.random())) {
         await tested.apply(page);
@@ -161,7 +169,7 @@ function defineApply(rule: Rule): void {
 function defineSnapshots(rule: Rule): void {
   rule('taking a snapshot does not disturb what is applied later', async (bench) => {
     const withoutSnapshots = await applied(bench, [bench.entries()]);
-    const withSnapshots = bench.newMachine();
+    const withSnapshots = await bench.newMachine();
     for (const page of randomBatchesOf(bench.entries(), bench.random())) {
       await withSnapshots.apply(page);
       await snapshotOf(withSnapshots.machine);
@@ -170,7 +178,7 @@ function defineSnapshots(rule: Rule): void {
   });
 
   rule('a snapshot does not change when the machine goes on', async (bench) => {
-    const tested = bench.newMachine();
+    const tested = await bench.newMachine();
     const kept: { readonly bytes: Uint8Array; readonly copy: Uint8Array }[] = [];
     for (const page of randomBatchesOf(bench.entries(), bench.random())) {
       const bytes = await snapshotOf(tested.machine);
@@ -186,7 +194,7 @@ function defineSnapshots(rule: Rule): void {
 
   rule('restore replaces everything that was there', async (bench) => {
     await checkRestorePoints(bench, async () => {
-      const used = bench.newMachine();
+      const used = await bench.newMachine();
       await used.apply(bench.otherEntries());
       used.results.length = 0;
       return used;
@@ -198,7 +206,7 @@ function defineSnapshots(rule: Rule): void {
     let tested = first;
     for (let generation = 0; generation < 2; generation++) {
       const data = await snapshotOf(tested.machine);
-      tested = bench.newMachine();
+      tested = await bench.newMachine();
       await restoreOf(tested.machine, data);
       assert.deepStrictEqual(await tested.state(), await first.state());
     }
@@ -208,30 +216,35 @@ function defineSnapshots(rule: Rule): void {
     const first = await applied(bench, [bench.entries()]);
     const data = await snapshotOf(first.machine);
     for (const pieceBytes of [1 + bench.random().below(40), 4_096]) {
-      const tested = bench.newMachine();
+      const tested = await bench.newMachine();
       await restoreOf(tested.machine, data, pieceBytes);
       assert.deepStrictEqual(await tested.state(), await first.state(), `pieces of ${pieceBytes}`);
     }
   });
 
   rule('a snapshot of concurrentSnapshots is not disturbed by what is applied', async (bench) => {
-    const tested = bench.newMachine();
-    const [first = [], ...rest] = randomBatchesOf(bench.entries(), bench.random());
-    await tested.apply(first);
+    const tested = await bench.newMachine();
+    // Half of the entries give the snapshot several pieces, and many follow its first piece.
+    const entries = bench.entries();
+    await tested.apply(entries.splice(0, entries.length >> 1));
+    const rest = [
+      entries.splice(0, entries.length >> 1),
+      ...randomBatchesOf(entries, bench.random()),
+    ];
     if (tested.machine.concurrentSnapshots !== true) return;
     const before = await tested.state();
     const bytes = await readInterleaved(await sourceOf(tested.machine), async () => {
       await tested.apply(rest.shift() ?? []);
     });
     for (const page of rest) await tested.apply(page);
-    const restored = bench.newMachine();
+    const restored = await bench.newMachine();
     await restoreOf(restored.machine, bytes);
     assert.deepStrictEqual(await restored.state(), before);
     await expectEqual(tested, await applied(bench, [bench.entries()]));
   });
 
   rule('a snapshot that is not read to its end disturbs nothing', async (bench) => {
-    const tested = bench.newMachine();
+    const tested = await bench.newMachine();
     for (const page of randomBatchesOf(bench.entries(), bench.random())) {
       await tested.apply(page);
       const source = await sourceOf(tested.machine);
@@ -247,7 +260,7 @@ function defineSnapshots(rule: Rule): void {
 
 function defineNoSnapshots(rule: Rule): void {
   rule('a machine without snapshots has neither snapshot nor restore', async (bench) => {
-    const { machine } = bench.newMachine();
+    const { machine } = await bench.newMachine();
     assert.ok(machine.snapshot === undefined, 'it has no snapshot()');
     assert.ok(machine.restore === undefined, 'it has no restore()');
   });
@@ -256,7 +269,7 @@ function defineNoSnapshots(rule: Rule): void {
 /** Rules for machines with `accepts` or `query`, to which remote callers may send anything. */
 function defineClients(rule: Rule): void {
   rule('what the machine accepts of a client, apply takes', async (bench) => {
-    const tested = bench.newMachine();
+    const tested = await bench.newMachine();
     if (tested.machine.accepts === undefined) return;
     const random = bench.random();
     let acceptedCount = 0;
@@ -277,7 +290,7 @@ function defineClients(rule: Rule): void {
   });
 
   rule('neither accepts nor query changes anything', async (bench) => {
-    const tested = bench.newMachine();
+    const tested = await bench.newMachine();
     const random = bench.random();
     for (const entry of bench.entries()) {
       const { machine } = tested;
@@ -351,7 +364,7 @@ function garbled(bytes: Uint8Array, random: Random): Uint8Array {
  */
 async function checkRestorePoints(
   bench: Bench,
-  makeTarget: () => MachineUnderTest | Promise<MachineUnderTest>,
+  makeTarget: () => Promise<MachineUnderTest>,
 ): Promise<void> {
   const uninterrupted = await applied(bench, [bench.entries()]);
   const count = bench.entries().length;

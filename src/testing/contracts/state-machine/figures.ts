@@ -17,7 +17,7 @@ const counterBytesMax = 32;
 
 export function defineStateReports(rule: Rule): void {
   rule('equal states have equal digests, however they came about', async (bench) => {
-    const stepwise = bench.newMachine();
+    const stepwise = await bench.newMachine();
     if (stepwise.machine.stateDigest === undefined) return;
     for (const entry of bench.entries({ restored: true })) {
       await stepwise.apply([entry]);
@@ -38,7 +38,7 @@ export function defineStateReports(rule: Rule): void {
   });
 
   rule('different states have different digests', async (bench) => {
-    const tested = bench.newMachine();
+    const tested = await bench.newMachine();
     if (tested.machine.stateDigest === undefined) return;
     const states = new Map([[await digestOf(tested.machine), await tested.state()]]);
     for (const entry of bench.entries()) {
@@ -46,7 +46,7 @@ export function defineStateReports(rule: Rule): void {
       const [digest, state] = [await digestOf(tested.machine), await tested.state()];
       assert.ok(
         digest === undefined || !states.has(digest) || isDeepStrictEqual(states.get(digest), state),
-        `the state after entry ${entry.index} has the digest of another state`,
+        `the state after entry ${entry.index} has the digest of another state; if only the index in their snapshots differs, give the subject state()`,
       );
       states.set(digest, state);
     }
@@ -64,7 +64,7 @@ export function defineStateReports(rule: Rule): void {
   });
 
   rule('writes for which freesMemory is true add no data', async (bench) => {
-    const tested = bench.newMachine();
+    const tested = await bench.newMachine();
     const { machine } = tested;
     if (machine.freesMemory === undefined) return;
     const first = await tested.state();

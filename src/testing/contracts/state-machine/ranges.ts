@@ -30,7 +30,7 @@ export function defineRanges(rule: Rule): void {
       );
       const fullState = await source.state();
       await digestOf(machine);
-      const target = bench.newMachine();
+      const target = await bench.newMachine();
       await restoreOf(target.machine, await bytesOfSnapshot(await machine.snapshotRange(upper)));
       assert.deepStrictEqual(await source.state(), fullState, 'giving a range changes nothing');
       const transferred = await target.state();
@@ -60,8 +60,8 @@ export function defineRanges(rule: Rule): void {
     const source = await applied(bench, [bench.entries()]);
     const [fullState, copied, restored] = [
       await source.state(),
-      bench.newMachine(),
-      bench.newMachine(),
+      await bench.newMachine(),
+      await bench.newMachine(),
     ];
     if (copied.machine.copyRange === undefined) return;
     await copied.machine.copyRange(upper, source.machine);
@@ -87,7 +87,7 @@ async function checkDigest(
   which: string,
 ): Promise<void> {
   if (machine.stateDigest === undefined) return;
-  const restored = bench.newMachine().machine;
+  const restored = (await bench.newMachine()).machine;
   await restoreOf(restored, await snapshotOf(machine));
   assert.equal(
     await digestOf(machine),

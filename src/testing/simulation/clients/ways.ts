@@ -16,6 +16,7 @@ import { oneOf, type SimulatedAddress } from '../plan/options.ts';
 import { contentOf } from '../records/applied-order.ts';
 import { type MachineName, nameOfHash, ownerOfHash } from '../records/names.ts';
 import { keylessIds } from '../records/ranges.ts';
+import { ViolationError } from '../records/violation.ts';
 import { type NodeProcess, rangesOf, type World } from '../world.ts';
 
 export interface Way {
@@ -117,6 +118,11 @@ export async function readBy(
       request,
       options,
     );
+    if (answer.byteLength === 0) {
+      const rule = 'No query is answered from a state that is being replaced';
+      world.violation ??= new ViolationError(rule, `one through ${node.nodeId} was`, partitionId);
+      throw world.violation;
+    }
     if (lacksReplica(nodeProcess, partitionId)) world.coverage.queryWithoutReplica += 1;
     return { partitionId, output: answers[decode(whole, answer)] };
   }

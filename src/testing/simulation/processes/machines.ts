@@ -10,6 +10,7 @@
 // that the run has reached.
 
 import { must } from '../../../base/assert.ts';
+import { invalidArgument } from '../../../base/errors.ts';
 import type { Partition } from '../../../node/replica/state/partition.ts';
 import type { NodeListeners } from '../../../node/shared/api/node.ts';
 import type { NodeOptions } from '../../../node/shared/api/options.ts';
@@ -60,6 +61,11 @@ function machineOf(world: World, nodeProcess: NodeProcess, partitionId: Partitio
   const random = randomStreamOf(settings.seed, `machine ${streamName}`);
   const { order } = partitionRecord(world.safety, partitionId);
   const inner = world.activeModel?.machine(partitionId, nodeId) ?? world.makeMachine(partitionId);
+  if (inner.openReplicaStore !== undefined)
+    throw invalidArgument(
+      'stateMachine',
+      "a simulation has no real disk for openReplicaStore(); give it a machine in memory, with machines: 'onDisk'",
+    );
   // A machine with a temporary database gets no simulated store: the node never calls
   // `appliedIndex` on such a machine, and so would not call it on the wrapper either.
   const hasStore = !isFixed(world, partitionId) && instanceOf(inner)?.store === undefined;

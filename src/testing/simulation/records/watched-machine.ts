@@ -42,6 +42,7 @@ import {
   noteResults,
   noteState,
 } from './applied-order.ts';
+import { watchOverlaps } from './overlaps.ts';
 import type { Tally } from './ranges.ts';
 import { callUserCode, ViolationError } from './violation.ts';
 
@@ -338,7 +339,7 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
     checkInvariant();
   }
 
-  return {
+  const watched: WatchedMachine = {
     // The wrapper lacks `snapshot` or `restore` if the user's machine does, so that the node can
     // refuse it.
     machine: {
@@ -364,6 +365,8 @@ export function watchedMachine(options: WatchOptions): WatchedMachine {
       return position;
     },
   };
+  if (onDisk !== undefined) watchOverlaps(watched.machine, options);
+  return watched;
 }
 
 /** A database that has failed, or is being replaced, has nothing to check. */
