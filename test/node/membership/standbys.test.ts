@@ -402,7 +402,8 @@ for (const isEarlierRelease of [false, true]) {
     await cluster.launch('d');
     await cluster.launch('e', { joinAs: 'learner' });
     const handler = cluster.seat('e').layers?.peers.topicHandlers.get('absences') ?? assert.fail();
-    if (isEarlierRelease) handler.answer = () => [{ replicaId: 3, absentMs: 40 * electionMs }];
+    if (isEarlierRelease)
+      Object.assign(handler, { answer: () => [{ replicaId: 3, absentMs: 40 * electionMs }] });
     for (const nodeId of 'abcd') await cluster.crash(nodeId);
     await cluster.run(40 * electionMs);
     if (!isEarlierRelease) assert.deepEqual(handler.answer(undefined, 'a', undefined), []);

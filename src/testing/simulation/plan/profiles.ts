@@ -21,6 +21,13 @@ import {
   fixedPartitionFaults,
   orderedFleetFaults,
 } from './fault-kinds.ts';
+import {
+  alwaysPromised,
+  crashStates,
+  impossibleShortcuts,
+  restartStates,
+  swarmPromises,
+} from './promises.ts';
 
 /** Which faults a simulated run has, and how often. */
 export interface FaultProfile {
@@ -106,68 +113,6 @@ const fleetWeights = {
 
 /** Faults that wait for their moment, which does not come among too many other faults. */
 const timedFaultWeights = { duel: 10, comeback: 10, divide: 5, lostWord: 10 } as const;
-
-const alwaysPromised: readonly CoverageState[] = [
-  'leaderElected',
-  'writeForwarded',
-  'readByFollower',
-];
-
-const crashStates: readonly CoverageState[] = [
-  'crashBeforeWrite',
-  'crashBeforeSync',
-  'crashBeforeAnswer',
-  'unsyncedLost',
-  'unsyncedKept',
-  'tornTail',
-  'writeFailed',
-];
-
-const restartStates: readonly CoverageState[] = [
-  'restoredEntries',
-  'machineBehind',
-  'machineAhead',
-  'crashInRestore',
-  'crashInSnapshot',
-  'machineFailed',
-];
-
-const swarmPromises: readonly CoverageState[] = [
-  'electedAgainstDivergence',
-  'oldTermOnQuorum',
-  'truncation',
-  'committedBeforeOwnSync',
-  'staleLeader',
-  'snapshotInstalled',
-  'transferDone',
-  'transferAborted',
-  'jointConfiguration',
-  'learnerPromoted',
-  'changeForwarded',
-  'leaderRemoved',
-  ...crashStates,
-  'timerLate',
-  'messageDuplicated',
-  'messageReordered',
-  'messageFromThePast',
-  'unknownOutcome',
-  'unknownTookEffect',
-  'leaderForgotten',
-  'clockJumped',
-  ...restartStates,
-  'automaticCheckpoint',
-  'compactionHeld',
-  'crashInApply',
-  'logOnlyCompacted',
-  'logOnlyHeld',
-];
-
-/** A transfer ends all batching, and in a joint configuration every voter confirms reads. */
-const impossibleShortcuts: readonly CoverageState[] = [
-  'appendHeldInTransfer',
-  'appendsJoinedInTransfer',
-  'roundHeldInJoint',
-];
 
 function profile(parts: Partial<FaultProfile> & Pick<FaultProfile, 'weights'>): FaultProfile {
   return {

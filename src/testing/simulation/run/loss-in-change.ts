@@ -51,6 +51,7 @@ export async function expectProgressInChanges(world: World): Promise<void> {
     beginQuietTrial(world, [kind]);
     if (!(await becomesHealthy(world))) return;
     let victim: Host | undefined;
+    const neededIds = new Set<PartitionId>();
     let skipCount = random.below(kind === 'splitRange' || kind === 'mergeRanges' ? 8 : 2);
     const listener: MomentListener = (_, partitionId, nodeId) => {
       startStream(world, random, partitionId);
@@ -58,7 +59,7 @@ export async function expectProgressInChanges(world: World): Promise<void> {
       world.faultPointListeners.delete(listener);
       const leader = leaderOf(world, partitionId)?.host ?? hostOf(world, nodeId);
       victim = random.below(3) > 0 ? leader : oneOf(random, openProcesses(world)).host;
-      killSoon(world, random, victim);
+      killSoon(world, random, victim, neededIds);
     };
     world.faultPointListeners.add(listener);
     injectFault(world, { number, atMs: world.time.monotonicMs(), kind, random });
@@ -67,12 +68,16 @@ export async function expectProgressInChanges(world: World): Promise<void> {
     world.faultPointListeners.delete(listener);
     if (victim === undefined) continue;
     await run(world, electionMs);
-    await expectProgressWithout(world, victim);
+    await expectProgressWithout(world, victim, neededIds);
   }
 }
 
-/** Each peer loses the victim's entries, and then its heartbeats, at a moment of its own. */
-function killSoon(world: World, random: Random, victim: Host): void {
+/**
+ * Each peer loses the victim's entries, and then its heartbeats, at a moment of its own.
+ * @param neededIds gets the partitions that cannot spare the victim, which may be the only node
+ * that knows their newest configuration
+ */
+function killSoon(world: World, random: Random, victim: Host, neededIds: Set<PartitionId>): void {
   const { time, network, settings } = world;
   const lifeMs = random.unit() * oneOf(random, [0.01, 0.1, 0.5]) * settings.electionMs;
   for (const peer of world.hosts.keys()) {
@@ -83,7 +88,13 @@ function killSoon(world: World, random: Random, victim: Host): void {
     if (random.below(3) === 0)
       time.setTimer(entriesMs, () => network.setLink(victim.nodeId, peer, 'silent'));
   }
-  time.setTimer(lifeMs, () => keepDown(world, victim));
+  time.setTimer(lifeMs, () => {
+    const others = openProcesses(world).filter(({ host }) => host !== victim);
+    for (const id of [0, ...partitionIds(world)])
+      if (raftOf(victim.nodeProcess, id) !== undefined && !hasQuorumAmong(world, others, id))
+        neededIds.add(id);
+    keepDown(world, victim);
+  });
 }
 
 /** An earlier fault may have planned a restart. */
@@ -91,10 +102,14 @@ function keepDown(world: World, { nodeProcess }: Host): void {
   if (nodeProcess !== undefined) endProcess(world, nodeProcess, 'kill');
 }
 
-async function expectProgressWithout(world: World, victim: Host): Promise<void> {
+async function expectProgressWithout(
+  world: World,
+  victim: Host,
+  neededIds: ReadonlySet<PartitionId>,
+): Promise<void> {
   world.log.record('lost-in-change', { nodeId: victim.nodeId });
   world.coverage.lostInChange += 1;
-  const doneIds = new Set<PartitionId>();
+  const doneIds = new Set(neededIds);
   const goals = new Map<PartitionId, number>();
   const waitedCounts = new Map<PartitionId, number>();
   for (let count = 0; count < patienceElections || waitedCounts.size > 0; count++) {
