@@ -222,7 +222,7 @@ test('calls beyond a burst wait within their limits, and pass calls that hang wh
   const count = callsMax + 3 * trialCallsMax;
   const calls = Array.from({ length: count }, () => client.delete('k'));
   const refusals = [
-    assert.rejects(client.get('k', { timeoutMs: 10 }), { code: 'QUEUE_FULL' }),
+    assert.rejects(client.delete('k', { timeoutMs: 10 }), { code: 'QUEUE_FULL' }),
     assert.rejects(client.delete('k', { signal: end.signal }), {
       code: 'ABORTED',
       mayHaveCommitted: false,
@@ -243,6 +243,21 @@ test('calls beyond a burst wait within their limits, and pass calls that hang wh
   assert.equal(await sentAfter(periodMs), count);
   resolve(answer);
   await Promise.all([...calls, ...refusals]);
+});
+
+test('a read does not wait behind a burst of writes', async (t) => {
+  virtualTime(t);
+  const answer = { ok: true, headers: new Headers(), text: async () => '{"index":2}' } as Response;
+  const { promise: hanging, resolve } = Promise.withResolvers<Response>();
+  const { client, sent } = scripted([() => hanging]);
+  const writes = Array.from({ length: callsMax + 1 }, () => client.delete('k'));
+  const end = new AbortController();
+  const reading = Promise.allSettled([client.get('k', { signal: end.signal })]);
+  await nextTurn();
+  assert.equal(sent.length, callsMax + 1);
+  end.abort();
+  resolve(answer);
+  await Promise.all([...writes, reading]);
 });
 
 test('a silent server has a second or its share of the time, for every kind of call', async (t) => {

@@ -80,7 +80,7 @@ function linkOf(writer: Writer, ownerId: string): RemoteLink {
       const { idempotencyKey } = options;
       const [waitedMs, elapsedMs] = [Math.ceil(waitedMsOf(webClock, options)), stopwatch()];
       const keyAgeMs = (): number => waitedMs + elapsedMs();
-      return await whenAdmitted(writer, { ...options, keyAgeMs }, (limits) =>
+      return await whenAdmitted(writer, 'recipes', { ...options, keyAgeMs }, (limits) =>
         idempotencyKey === undefined
           ? inSession(writer, (key, sequence) => write({ idempotencyKey: key, sequence }, limits))
           : write({ idempotencyKey }, limits),
@@ -90,7 +90,7 @@ function linkOf(writer: Writer, ownerId: string): RemoteLink {
       checkOptions(options, getRules);
       const { consistency, maxStalenessMs } = options;
       const request = requestOf(jsonTextOf(call), { consistency, maxStalenessMs });
-      return await whenAdmitted(writer, options, (limits) => send(request, limits));
+      return await whenAdmitted(writer, 'reads', options, (limits) => send(request, limits));
     },
     awaitChange(call, unlike, signal) {
       return waits.run(signal, (mayBeHeld) => {
@@ -125,7 +125,7 @@ async function readPage<List extends keyof Listed>(
       return Array.isArray(fields[list]) ? fields : undefined;
     },
   };
-  const page = await whenAdmitted(writer, options, (limits) =>
+  const page = await whenAdmitted(writer, 'reads', options, (limits) =>
     callServers(writer, request, limits),
   );
   // JSON has null where a node's lists have undefined.

@@ -104,6 +104,10 @@ const smallBodyLengthMax = 65_536;
  * would multiply.
  */
 const hedgingCallsMax = 64;
+/** What an overloaded node may need for a write. With less time, its outcome would be unknown. */
+const overloadedAnswerMs = 2_000;
+/** After its refusal, the pauses begin with that of this round. */
+const overloadedRound = 4;
 /** An attempt that is aborted sooner says nothing about its server. */
 const hangMsMin = 50;
 /**
@@ -206,6 +210,8 @@ function tryNextServer<Result>(call: ClientCall<Result>): number {
   if (server === undefined) return endRound(call);
   if (mustWait(call)) return Infinity;
   if ((call.reason || open.length > 0) && call.restMs() <= 0) return giveUp(call);
+  if (open.length === 0 && call.reason?.details.limitedBy && call.restMs() < overloadedAnswerMs)
+    return giveUp(call);
   call.askedCount += 1;
   if (open.some((each) => each.isRunning && each.server === server)) return 0;
   const { slowQueryState } = request;
@@ -398,6 +404,11 @@ function recordOutcome<Result>(
   if (isServerFault) noteFailure(server, isSilence(outcome));
   if (call.isRefused) return;
   call.hasTransientError ||= isRetryable;
+  // The other servers write to the same overloaded partition, so pause before one is asked.
+  if (outcome.details.limitedBy) {
+    call.askedCount = call.servers.length;
+    call.round = Math.max(call.round, overloadedRound);
+  }
   // During a deployment, another node may have the machine or command that this one lacks.
   const isRouteMissing =
     outcome.code === 'ROUTE_NOT_FOUND' && (isServiceCall || outcome.details.reason !== undefined);
@@ -406,11 +417,11 @@ function recordOutcome<Result>(
   const mayAskOthers =
     isRouteMissing && (call.round < missingRouteRoundsMax || call.open.length > 0);
   // Stop after a permanent error, after a write without an idempotency key that may have committed,
-  // and when a group of writes (which has no `path`) has failed without effect.
+  // and when a group of writes (which has no `path`) has failed without effect, except by overload.
   call.isRefused =
     (!isServerFault && !mayAskOthers && outcome.code !== 'UPGRADE_NEEDED') ||
     (attempt.isUnsafe && mayHaveWritten) ||
-    (call.request.path === undefined && call.open.length === 0);
+    (call.request.path === undefined && call.open.length === 0 && !outcome.details.limitedBy);
   // What a node has said explains more than the silence of another.
   if (call.isRefused || !call.reason || isSilence(call.reason) || !isSilence(outcome))
     call.reason = outcome;

@@ -129,7 +129,13 @@ async function sendGroup<Range, Call, Result>(
   try {
     if (calls.length > 1) outcomes = await kind.sendGroup(writer, range, group);
   } catch (error) {
-    if (!isKommanderError(error) || error.mayHaveCommitted || elapsedMs() >= limits.timeoutMs) {
+    // One by one, the calls would only add to an overload.
+    if (
+      !isKommanderError(error) ||
+      error.mayHaveCommitted ||
+      error.details.limitedBy ||
+      elapsedMs() >= limits.timeoutMs
+    ) {
       for (const resolve of resolvers) resolve(Promise.reject(asError(error)));
       return;
     }

@@ -30,7 +30,7 @@ export function getValue(caller: Caller, key: string, options: GetOptions): Prom
   checkOptions(options, getRules);
   checkConsistency(options);
   const request = new Get(key, options);
-  return whenAdmitted(caller, options, (limits) => callServers(caller, request, limits));
+  return whenAdmitted(caller, 'reads', options, (limits) => callServers(caller, request, limits));
 }
 
 /** A class, so that V8 allocates it in the young generation, although it waits for an answer. */

@@ -36,7 +36,7 @@ export async function transact(
   const first = transaction.conditions?.[0] ?? transaction.success?.[0];
   const key = typeof first?.key === 'string' ? first.key : undefined;
   const request = { method: 'POST', body, key, take: transactedIn } as const;
-  return await whenAdmitted(writer, options, (limits) => {
+  return await whenAdmitted(writer, 'keys', options, (limits) => {
     const call = (id: string, sequence?: number): Promise<Transacted> =>
       callServers(
         writer,

@@ -129,7 +129,10 @@ async function call(
   const callOptions = { idempotencyKey, sequence, consistency, maxStalenessMs, waitForMessages };
   const isPlain =
     (idempotencyKey ?? consistency ?? maxStalenessMs ?? waitForMessages) === undefined;
-  const finalResult = await whenAdmitted(remote.writer, options ?? {}, (limits) =>
+  // A new name is first sent as a query. Those that a client begins with keep their order.
+  const lane =
+    isKnownCommand || remote.names.size === 0 ? (`/${remote.service}` as const) : 'reads';
+  const finalResult = await whenAdmitted(remote.writer, lane, options ?? {}, (limits) =>
     remote.callInGroup && isPlain
       ? remote.callInGroup(packed, limits)
       : callAlone(remote, packed, callOptions, limits),
