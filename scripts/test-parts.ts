@@ -34,6 +34,7 @@ export const gatePaths: readonly string[] = [
   'test/node/leadership/',
   'test/node/lifecycle/',
   'test/node/membership/',
+  'test/node/overload/rule.',
   'test/node/partitions/parallel-moves.',
   'test/node/recovery/',
   'test/node/snapshots/',

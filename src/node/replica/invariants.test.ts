@@ -9,7 +9,7 @@ import { checkNodeInvariants, checkReplicaInvariants } from './invariants.ts';
 import { partitionOf } from './replicas.ts';
 import type { Replicas } from './state/context.ts';
 import type { Partition } from './state/partition.ts';
-import { type Proposal, systemProposal } from './state/proposals.ts';
+import { newAdmission, type Proposal, systemProposal } from './state/proposals.ts';
 import type { SnapshotSend } from './state/transfers.ts';
 import { enqueueBase } from './storage/queue.ts';
 import { unwatch } from './turns.ts';
@@ -69,6 +69,14 @@ const damages: Record<string, (replicas: Replicas, partition: Partition) => unkn
     (storage.lazyHardState = storage.lastHardState),
   'a borrowed base has a source': (_, { storage }) => (storage.durableBase = borrowed),
   'a partition counts its proposals': (_, partition) => queueProposal(partition),
+  'a partition counts its held and its admitted writes': (_, partition) => {
+    const admission = { ...newAdmission(), sentCount: 1 };
+    Object.assign(partition.proposals, {
+      entries: 1,
+      bytes: queueProposal(partition).bytes,
+      admission,
+    });
+  },
   'the timer watches the deadlines of proposals': (replicas, partition) => {
     Object.assign(partition.proposals, { entries: 1, bytes: queueProposal(partition).bytes });
     unwatch(replicas, partition);

@@ -10,7 +10,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import type { Incident, SlowStatement } from '../../../services/incidents.ts';
 import type { Troubles } from '../../../services/service/answer-query.ts';
-import type { Unreached } from '../../replica/index.ts';
+import type { Overload, Unreached } from '../../replica/index.ts';
 import type {
   MachineVersions,
   NodeOverview,
@@ -92,6 +92,7 @@ export interface Facts {
   /** The nodes whose entries have recently failed to reach peers that answered them. */
   readonly unreachedPeers?: ReadonlyMap<NodeId, Unreached | undefined>;
   readonly certificates?: ReadonlyMap<NodeId, CertificateReport>;
+  readonly overloads?: ReadonlyMap<NodeId, readonly Overload[]>;
   readonly registryFailures?: ReadonlyMap<NodeId, string | undefined>;
   /** The bytes of each partition's state, if the peers were asked. */
   readonly stateSizes?: ReadonlyMap<PartitionId, number>;

@@ -24,6 +24,7 @@ import {
   withoutAbsentPartitions,
 } from './machine-rules.ts';
 import { failureFinding, nodeFindings, removalFinding } from './node-rules.ts';
+import { overloadFindings } from './overload-rules.ts';
 import { partitionFindings } from './partition-rules.ts';
 import { registryFindings } from './registry-rules.ts';
 import { withRuntimes } from './runtime-rules.ts';
@@ -69,6 +70,7 @@ export function uncappedFindingsOf(facts: Facts): Finding[] {
   return ordered([
     ...roots,
     ...[
+      ...overloadFindings(facts),
       ...partitionFindings(withoutAbsentPartitions(facts), roots),
       ...stateFindings(facts),
       ...storeFindings(facts),

@@ -30,6 +30,7 @@ import { certificatesTopic, chainTopic } from './certificate-report.ts';
 import { founderTopic } from './founder-rules.ts';
 import { incidentsTopic } from './incidents.ts';
 import { nodeReport } from './node-report.ts';
+import { overloadTopic } from './overload-rules.ts';
 import { registryTopic } from './registry-rules.ts';
 import { isRemarkable, replicaReport } from './replica-report.ts';
 import { runtimeTopic } from './runtime-rules.ts';
@@ -164,6 +165,7 @@ export const diagnosisTopics: readonly Topic<unknown, unknown, Api>[] = [
   certificatesTopic,
   chainTopic,
   founderTopic,
+  overloadTopic,
   registryTopic,
   runtimeTopic,
 ];

@@ -6,7 +6,7 @@
 //
 // After a split, the group's keys may belong to different partitions. So a group is "pinned": it
 // takes effect only while the partition's key range is unchanged. Once it is certain that a group
-// has had no effect and never will, its writes are sent again one by one.
+// has had no effect and never will, its writes are sent again, in new groups.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { plainConstructor, type Unfinished } from '../../../base/plain-object.ts';
@@ -18,19 +18,25 @@ import { aborted, unpackResults } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import type { OwnSession, SentGroup, SessionWrite } from '../state/sessions.ts';
 import { Submission } from './retries.ts';
-import { addCommands, firstStamp, releaseSession, takeSession, writeAlone } from './sessions.ts';
+import { addCommands, firstStamp, releaseSession, takeSession } from './sessions.ts';
 
-/** Answers each of the calls, which are alike in partition, range and way of routing. */
+type Resend = (api: Api, call: SessionWrite) => void;
+
+/**
+ * Answers each of the calls, which are alike in partition, range and way of routing.
+ * @param resend takes the calls if the group has had no effect
+ */
 export function writeTogether(
   api: Api,
   allCalls: readonly [SessionWrite, ...SessionWrite[]],
+  resend: Resend,
 ): void {
   for (const call of allCalls) {
     const { signal } = call.write;
     if (signal?.aborted === true) call.fail(aborted(signal, false));
   }
   const calls = allCalls.filter(isWaiting);
-  if (calls.length > 0) void new Group(api, allCalls[0], calls).run();
+  if (calls.length > 0) void new Group(api, allCalls[0], calls).run(resend);
 }
 
 class Group implements SentGroup {
@@ -78,11 +84,13 @@ class Group implements SentGroup {
   }
 
   /** Never rejects. */
-  async run(): Promise<void> {
+  async run(resend: Resend): Promise<void> {
     const { sessions } = this.#api;
     const callCount = this.#calls.length;
     sessions.groups.add(this);
-    sessions.groupedCount += callCount;
+    const { groupedCounts } = sessions;
+    const { partitionId } = this.#first;
+    groupedCounts.set(partitionId, (groupedCounts.get(partitionId) ?? 0) + callCount);
     for (const signal of this.#signals) signal.addEventListener('abort', this);
     let failure: unknown;
     try {
@@ -104,9 +112,11 @@ class Group implements SentGroup {
     }
     for (const signal of this.#signals) signal.removeEventListener('abort', this);
     sessions.groups.delete(this);
-    sessions.groupedCount -= callCount;
+    const restCount = (groupedCounts.get(partitionId) ?? 0) - callCount;
+    if (restCount > 0) groupedCounts.set(partitionId, restCount);
+    else groupedCounts.delete(partitionId);
     releaseSession(this.#api, this.#first, this.#session, failure);
-    for (const call of this.#calls) if (isWaiting(call)) void writeAlone(this.#api, call);
+    for (const call of this.#calls) if (isWaiting(call)) resend(this.#api, call);
   }
 
   /** Fails the calls whose deadlines have passed. */

@@ -30,10 +30,10 @@ export interface ResultHandler {
 /** A write of a session, and its caller. */
 export class SessionWrite implements Destination {
   declare readonly write: Write;
-  declare readonly partitionId: PartitionId;
+  declare partitionId: PartitionId;
   declare readonly hash: number | undefined;
-  /** The version of the partition's range when the call began. */
-  declare readonly rangeVersion: number;
+  /** The version of the partition's range when the call was last routed. */
+  declare rangeVersion: number;
   /** Resolves with the commit, or with what `ending` makes of it. */
   declare readonly promise: Promise<unknown>;
   declare isAnswered: boolean;
@@ -103,8 +103,8 @@ export interface OwnSessions {
   count: number;
   readonly gatherings: Map<PartitionId, Gathering>;
   readonly groups: Set<SentGroup>;
-  /** The calls in `groups`. Gathering stops at `queuedEntriesMax`. */
-  groupedCount: number;
+  /** The calls in `groups`. A partition may have twice `queuedEntriesMax`. */
+  readonly groupedCounts: Map<PartitionId, number>;
 }
 
 export function newOwnSessions(): OwnSessions {
@@ -113,6 +113,6 @@ export function newOwnSessions(): OwnSessions {
     count: 0,
     gatherings: new Map(),
     groups: new Set(),
-    groupedCount: 0,
+    groupedCounts: new Map(),
   };
 }

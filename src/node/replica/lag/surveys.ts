@@ -30,6 +30,7 @@ import { isLagging } from '../state/lag.ts';
 import { isRunning, type Partition } from '../state/partition.ts';
 import { isSwitching } from '../state/services/steps.ts';
 import type { PulseExchange } from '../state/sleep.ts';
+import { compareSpeeds } from './apply-speeds.ts';
 import { cannotStore, committedIndex, notePeerPositions } from './lagging-replica.ts';
 
 export const lagLimits = {
@@ -118,6 +119,8 @@ function takeSuspects(replicas: Replicas): Partition[] {
     lag.expectedIndex = committedIndex(partition);
     lag.surveyedIndex = applyState.lastApplied;
     notePeerPositions(partition);
+    if (lag.wasSlower || partition.proposals.admission?.heldCount)
+      void compareSpeeds(replicas, partition);
     if (isDelayed && isRunning(partition)) suspects.push(partition);
     else clearLagging(replicas, partition);
   }

@@ -81,10 +81,13 @@ export function proposalLost(partition: Partition, index: LogIndex): KommanderEr
   );
 }
 
-export function proposalTimedOut(partition: Partition): KommanderError {
-  const reason = isLagging(partition)
-    ? `the replica of partition ${partition.id} that took the write lags, and did not apply it in time`
-    : `no quorum of partition ${partition.id} answered in time`;
+/** @param index of the write's entry, if it is known */
+export function proposalTimedOut(partition: Partition, index: LogIndex = Infinity): KommanderError {
+  let reason = `no quorum of partition ${partition.id} answered in time`;
+  if (isLagging(partition))
+    reason = `the replica of partition ${partition.id} that took the write lags, and did not apply it in time`;
+  else if (index <= partition.raft.log.commitIndex)
+    reason = `the state machine of partition ${partition.id} is overloaded or blocked, and did not apply the write in time`;
   return new KommanderError(`${reason}; the write may still commit`, {
     code: 'PROPOSAL_TIMEOUT',
     details: { partitionId: partition.id },

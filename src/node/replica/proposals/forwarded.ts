@@ -28,9 +28,10 @@ import type { Partition } from '../state/partition.ts';
 import { type PeerOrigin, Proposal } from '../state/proposals.ts';
 import { isDiskFull } from '../storage/queue.ts';
 import { scheduleTurn } from '../turns.ts';
+import { uncountProposal } from './counts.ts';
 import { diskFull, outcomeUnknown, proposalDropped } from './errors.ts';
 import { answerForwarded, answerRefusal } from './forwarding.ts';
-import { awaitApplied, refuseProposal, submitProposal, uncountProposal } from './proposals.ts';
+import { awaitApplied, refuseProposal, submitProposal } from './proposals.ts';
 
 /** Handles a proposal that another node has forwarded. */
 export function handlePropose(

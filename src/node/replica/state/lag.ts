@@ -33,6 +33,9 @@ export interface Lag {
   peerIndexes: Map<ReplicaId, LogIndex> | undefined;
   /** The replica lags, and has applied nothing between the last survey and its verdict. */
   isStuck: boolean;
+  /** Its machine was much slower than a peer's in the last comparison, and in the last two. */
+  wasSlower: boolean;
+  isSlow: boolean;
   /** The verdicts in a row that have found the replica lagging. */
   verdictCount: number;
   /** How many of the latest such verdicts in a row came while the replica was the leader. */
@@ -48,6 +51,8 @@ export function newLag(): Lag {
     missedIndex: undefined,
     peerIndexes: undefined,
     isStuck: false,
+    wasSlower: false,
+    isSlow: false,
     verdictCount: 0,
     ledCount: 0,
   };

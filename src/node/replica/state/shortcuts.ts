@@ -46,6 +46,8 @@ export interface Thresholds {
    * After so many writes of a single entry in a row, a node assumes that writes come one by one.
    */
   readonly loneWritesMin: number;
+  /** A limit on the window of admission control, beside those that are measured. */
+  readonly windowMax?: number;
 }
 
 export const usualThresholds: Thresholds = {

@@ -34,6 +34,7 @@ export const findingCauses = [
   'slow-query',
   'event-loop-blocked',
   'apply-slow',
+  'overloaded',
   'no-leader',
   'writes-waiting',
   'range-change-stuck',

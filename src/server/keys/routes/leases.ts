@@ -67,7 +67,8 @@ async function write(
   command: LeaseCommand,
   { signal }: HttpContext,
 ): Promise<LeaseState | undefined> {
-  const { result } = await writeExtended(store, command.lease, command, { signal });
+  const options = { signal, _isUrgent: command.kind === 'renew' };
+  const { result } = await writeExtended(store, command.lease, command, options);
   return (result as LeaseResult).state;
 }
 

@@ -162,6 +162,8 @@ const clusterStates = {
   unknownOutcome: 'a caller was told that the outcome of its write is unknown',
   unknownTookEffect: 'a write of unknown outcome took effect',
   writeForwarded: 'a follower passed a write on to the leader',
+  writeHeld: 'a write waited for room in an overloaded partition',
+  writeShed: 'an overloaded partition refused writes',
   readByFollower: 'a follower served a linearizable read',
   leaderForgotten: 'a follower was told to forget its leader',
   clockJumped: 'a wall clock jumped',

@@ -48,6 +48,8 @@ export interface FaultProfile {
   readonly hasUnevenClocks?: boolean;
   /** Nodes have different election priorities, and links different delays that last. */
   readonly hasRegions?: boolean;
+  /** Callers that do not wait for their answers overload a partition from time to time. */
+  readonly hasSpikes?: boolean;
   /** The keys are divided between two named machines. Needs faults that change partitions. */
   readonly hasNames?: boolean;
   /**
@@ -149,6 +151,7 @@ export type ProfileName =
   | 'idle'
   | 'leases'
   | 'regions'
+  | 'spikes'
   | 'long'
   | 'calm';
 
@@ -525,6 +528,21 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     weights: { ...commonWeights, membership: 0, damage: 0, wipe: 0, rot: 0, restart: 10, lull: 5 },
     hasRegions: true,
     promises: ['transferDone', 'truncation', 'snapshotInstalled'],
+  }),
+  /** More writes than a partition can take, among slow disks, failovers, splits and merges. */
+  spikes: profile({
+    weights: {
+      ...commonWeights,
+      ...Object.fromEntries(fixedPartitionFaults.map((kind) => [kind, 0])),
+      slowDisk: 20,
+      slowLink: 10,
+      stall: 10,
+      splitRange: 10,
+      mergeRanges: 10,
+      moveReplicas: 5,
+    },
+    hasSpikes: true,
+    promises: ['writeHeld', 'writeShed', 'splitDone'],
   }),
   /** All faults except older images and changes of the nodes or partitions. */
   long: profile({

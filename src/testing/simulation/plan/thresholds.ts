@@ -4,7 +4,7 @@
 import { type Thresholds, usualThresholds } from '../../../node/replica/state/shortcuts.ts';
 import { oneOf, randomStreamOf } from './options.ts';
 
-const eagerValues: Readonly<Record<keyof Thresholds, readonly number[]>> = {
+const eagerValues: Readonly<Record<Exclude<keyof Thresholds, 'windowMax'>, readonly number[]>> = {
   streakMin: [1, 1, 2],
   streakGapTicks: [4, 20],
   busyAppendsMin: [0, 0, 1, 4],
@@ -22,4 +22,9 @@ export function drawnThresholds(seed: number): Thresholds {
   if (random.below(3) === 0) return usualThresholds;
   const drawn = Object.entries(eagerValues).map(([name, values]) => [name, oneOf(random, values)]);
   return Object.fromEntries(drawn) as Thresholds;
+}
+
+/** So small that a spike which the checker can still search overloads a partition. */
+export function drawnWindow(seed: number): Pick<Thresholds, 'windowMax'> {
+  return { windowMax: oneOf(randomStreamOf(seed, 'window'), [1, 2, 4, 16, Infinity]) };
 }

@@ -27,7 +27,7 @@ import { countShortcut, noteMade } from '../checks/shortcuts.ts';
 import type { CoverageState } from '../plan/coverage.ts';
 import { oneOf, randomStreamOf } from '../plan/options.ts';
 import { drawnPriority } from '../plan/regions.ts';
-import { drawnThresholds } from '../plan/thresholds.ts';
+import { drawnThresholds, drawnWindow } from '../plan/thresholds.ts';
 import type { CrashKind } from '../platform/disk.ts';
 import { crashMachineStore } from '../platform/machine-store.ts';
 import { processClock } from '../platform/process-clock.ts';
@@ -135,7 +135,10 @@ async function openProcess(world: World, nodeProcess: NodeProcess): Promise<void
     (partitionId, event) => onTraceEvent(world, nodeProcess, partitionId, event),
     ({ replicas }) =>
       Object.assign(replicas, {
-        thresholds: drawnThresholds(world.settings.seed),
+        thresholds: {
+          ...drawnThresholds(world.settings.seed),
+          ...(world.settings.profile.hasSpikes && drawnWindow(world.settings.seed)),
+        },
         onShortcut: countShortcut.bind(undefined, world, nodeProcess),
       }),
   );

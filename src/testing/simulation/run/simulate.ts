@@ -34,6 +34,7 @@ import { checkOutcomes, checkRecording } from '../checks/outcome.ts';
 import { checkUnfalsified } from '../checks/shortcuts.ts';
 import { type Clients, newClients, runClient, sendBurst } from '../clients/clients.ts';
 import { keyValueMachine } from '../clients/key-value-workload.ts';
+import { startSpikes } from '../clients/spikes.ts';
 import { streamAtFaultPoints } from '../clients/streams.ts';
 import { injectFault, powerLossBehindSplit } from '../faults/faults.ts';
 import { splitFounders } from '../faults/fleet-changes.ts';
@@ -248,8 +249,10 @@ async function runFaultPhase(
     runClient(world, clients, parts.workload, client).catch(failRun(world));
   }
   // A model has callers of its own, and a limit on the operations must hold.
-  if (world.activeModel === undefined && settings.operationsMax === Infinity)
+  if (world.activeModel === undefined && settings.operationsMax === Infinity) {
     streamAtFaultPoints(world);
+    if (settings.profile.hasSpikes) startSpikes(world);
+  }
   await run(world, settings.durationMs);
   // A trial (a long fault under which progress is checked) may need more time for its verdict.
   while (world.trial?.isVerdictPending) await run(world, settings.electionMs);

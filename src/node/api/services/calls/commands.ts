@@ -89,6 +89,11 @@ export function writeParsed(
     const writing = writeWhenReady(method, { rawInput, input, key, mayChangeKey }, options);
     return resultHandler === undefined ? writing : applyHandler(resultHandler, writing);
   }
+  const refusal = directCalls.refusalOf(to, options);
+  if (refusal !== undefined) {
+    resultHandler?.noteFailure(refusal);
+    return Promise.reject(refusal);
+  }
   const call = singleInputCall(method, key, input);
   const data = encodedCall(access, to, call);
   const hasDefaultOptions = options === noOptions && call.caller === undefined;

@@ -17,12 +17,14 @@ import {
   takesDirectQueries,
 } from '../../../replica/index.ts';
 import type { HandleOptions, ReadOptions } from '../../../shared/index.ts';
-import { nowMs, restMs, writeProbe } from '../../../shared/index.ts';
-import { writeOnce } from '../../sessions/pending-writes.ts';
+import { nowMs, restMs, retryingMs, writeProbe } from '../../../shared/index.ts';
+import { earlyRefusal, writeOnce } from '../../sessions/pending-writes.ts';
 import type { Api } from '../../state/context.ts';
 import type { Destination, ResultHandler } from '../../state/sessions.ts';
 
 export interface Direct {
+  /** The error for a command that an overloaded partition is sure to refuse. */
+  refusalOf(to: Destination, options: HandleOptions): Error | undefined;
   /**
    * Writes the entry of a command exactly once. `data` must never change.
    * @param options of a write with `retry`; undefined for the defaults
@@ -57,6 +59,14 @@ interface DirectRead extends DirectQuery {
 export function directOf(api: Api): Direct {
   const { replicas } = api;
   return {
+    refusalOf({ partitionId }, { timeoutMs, _isUrgent }) {
+      const partition = replicas.partitions.get(partitionId);
+      if (_isUrgent || partition?.proposals.admission?.refusal?.tick !== api.node.tickCount)
+        return undefined;
+      const refusal = earlyRefusal(api, partition, timeoutMs ?? retryingMs(api));
+      if (refusal !== undefined) writeProbe(api).fail(refusal);
+      return refusal;
+    },
     write(to, data, options, ending) {
       // The probe counts the write for the metrics, and may time and trace it.
       const probe = writeProbe(api);

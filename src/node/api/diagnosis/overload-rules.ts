@@ -1,0 +1,71 @@
+// The finding about partitions that get more writes than they can take. Their logs look healthy,
+// because the excess waits outside them, on the nodes of its callers.
+
+import { choice, flag, list, nothing, record, whole } from '../../../base/codec.ts';
+import type { Topic } from '../../peers/index.ts';
+import { type Overload, overloadLimits, overloadOf } from '../../replica/index.ts';
+import type { Finding } from '../../shared/index.ts';
+import type { Api } from '../state/context.ts';
+import type { Facts } from './facts.ts';
+
+/** A node reports the partitions in which the most writes wait. */
+const partitionsMax = 16;
+
+const remedies: Readonly<Record<Overload['limitedBy'], string>> = {
+  apply:
+    'Write less, or make the commands cheaper. A split helps if the machine waits for I/O, or if the parts are placed on different nodes.',
+  disk: 'Write less or smaller entries, or give the nodes faster disks.',
+  replication: 'Write less, or check the CPU load, the network and the disks of the voters.',
+};
+
+/** A node of an earlier release refuses this call. */
+export const overloadTopic: Topic<void, readonly Overload[], Api> = {
+  name: 'diagnosis.overload',
+  callLimit: 'diagnosis',
+  request: nothing,
+  response: list(
+    record<Overload>({
+      partitionId: whole,
+      limitedBy: choice(['apply', 'disk', 'replication']),
+      heldCount: whole,
+      isRefusing: flag,
+      perSecond: whole,
+    }),
+    partitionsMax,
+  ),
+  isReadOnly: true,
+  answer: overloadReports,
+};
+
+export function overloadReports({ replicas }: Api): readonly Overload[] {
+  return [...replicas.turns.tickedPartitions]
+    .flatMap((partition) => overloadOf(replicas, partition) ?? [])
+    .sort((a, b) => b.heldCount - a.heldCount)
+    .slice(0, partitionsMax);
+}
+
+export function overloadFindings({ overloads }: Facts): Finding[] {
+  const reports = [...(overloads ?? [])].flatMap(([nodeId, all]) =>
+    all.map((each) => ({ ...each, nodeId })),
+  );
+  return [...Map.groupBy(reports, ({ limitedBy }) => limitedBy)].map(([limitedBy, alike]) => {
+    const partitionIds = [...new Set(alike.map((each) => each.partitionId))].sort((a, b) => a - b);
+    const subject =
+      partitionIds.length > 1
+        ? `partitions ${partitionIds.join(', ')} get`
+        : `partition ${partitionIds[0]} gets`;
+    return {
+      cause: 'overloaded',
+      severity: 'warning',
+      partitionIds,
+      summary: `${subject} more writes than ${overloadLimits[limitedBy]} can take`,
+      evidence: alike
+        .slice(0, partitionsMax)
+        .map(
+          ({ nodeId, partitionId, perSecond, heldCount, isRefusing }) =>
+            `node ${nodeId} answers ${perSecond} writes a second in partition ${partitionId}; ${heldCount} wait${isRefusing ? ', and further ones are refused' : ''}`,
+        ),
+      nextStep: remedies[limitedBy],
+    };
+  });
+}

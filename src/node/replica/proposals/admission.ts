@@ -1,0 +1,255 @@
+// Admission control: a write enters the log only if it can be answered in time. While the
+// partition's window is full (`window.ts`), writes are `held`, in their order, on the node of their
+// callers. There their deadlines are known, and a failure has no effect. Forwarded writes and the
+// library's own entries pass them, so that checkpoints, splits and changes of members still work.
+//
+// A burst may use all of its callers' time. Only when that has proved to be too little does the
+// partition shed load: it then holds few writes and refuses the rest at once, so that no backlog is
+// left when the load falls.
+
+import { assert } from '../../../base/assert.ts';
+import type { KommanderError } from '../../../base/errors.ts';
+import { Role } from '../../../raft/types.ts';
+import { nowMs } from '../../shared/index.ts';
+import { defersToLeader } from '../lag/lagging-replica.ts';
+import type { Replicas } from '../state/context.ts';
+import type { Partition } from '../state/partition.ts';
+import { type Admission, type HeldWrite, newAdmission, type Proposal } from '../state/proposals.ts';
+import { markDirty } from '../turns.ts';
+import { fail } from './counts.ts';
+import { proposalNotAccepted } from './errors.ts';
+import { calmMs, isAdvancing, overloadRefusal } from './overload.ts';
+import { backlogOf, commandMsOf, endSample, isOverdue, targetMsOf, windowOf } from './window.ts';
+
+const movingEntriesMax = 256;
+
+/**
+ * Called before the queue is appended or forwarded. Leaves in it what the window has room for,
+ * beginning with the held writes.
+ */
+export function admitWrites(replicas: Replicas, partition: Partition): void {
+  const { proposals, raft } = partition;
+  proposals.admission ??= newAdmission();
+  const { admission, queue } = proposals;
+  const { serial, sentCount } = admission;
+  const backlog = backlogOf(partition, admission);
+  if (backlog === 0 || admission.sample?.term !== raft.currentTerm)
+    admission.sample = admission.nextSample = undefined;
+  const now = nowMs(replicas);
+  // A stall from which no backlog is left was no overload.
+  if (backlog === 0 && now - admission.heldAtMs > calmMs) admission.cutCount = Infinity;
+  const room = roomOf(replicas, partition, admission);
+  const commandMs = commandMsOf(replicas, partition);
+
+  let keptCount = 0;
+  for (const proposal of queue) {
+    const { origin, size } = proposal;
+    if (origin.kind === 'local' && size > 0 && proposal.serial === 0 && !origin.wait.isUrgent) {
+      const addedCount = admission.sentCount - sentCount;
+      const isInTime = now + (backlog + addedCount) * commandMs < origin.wait.deadlineMs;
+      if (admission.held.length > 0 || addedCount >= room || (!isInTime && sentCount > 0)) {
+        hold(admission, proposal, origin.wait, now);
+        continue;
+      }
+      admit(admission, proposal);
+    }
+    queue[keptCount++] = proposal;
+  }
+  if (keptCount < queue.length) queue.length = keptCount;
+  if (admission.held.length > 0 && admission.serial === serial)
+    release(replicas, partition, admission, room);
+
+  if (admission.serial === serial) return;
+  const count = backlog + admission.sentCount - sentCount;
+  const sample = {
+    serial: admission.serial,
+    atMs: now,
+    count,
+    appliedCount: replicas.meters.appliedEntries,
+    appliedBytes: partition.retention.appliedBytes,
+    term: raft.currentTerm,
+  };
+  if (admission.sample === undefined) admission.sample = sample;
+  else admission.nextSample = sample;
+  admission.sampledTick = replicas.node.tickCount;
+}
+
+/**
+ * Whether many writes wait while the keys of a split or merge are moved. If they were not held,
+ * their attempts would be repeated, and would slow that work down.
+ */
+export function isBusyMoving({ proposals, keyRange, applyState }: Partition): boolean {
+  return (
+    proposals.entries > movingEntriesMax &&
+    (keyRange.isChanging || applyState.stage === 'awaitingSplit')
+  );
+}
+
+/** Called when an admitted write is applied. */
+export function noteAnswered(replicas: Replicas, partition: Partition, proposal: Proposal): void {
+  const admission = partition.proposals.admission as Admission;
+  while (admission.sample !== undefined && proposal.serial >= admission.sample.serial)
+    endSample(replicas, partition, admission, admission.sample);
+  if (admission.held.length === 0) return;
+  const now = nowMs(replicas);
+  if (!isAdvancing(replicas, partition)) beginMeasuring(admission, now);
+  else admission.answeredCount += proposal.size;
+  admission.answeredAtMs = now;
+  markDirty(replicas, partition);
+}
+
+/** Called at every tick while writes are held. Fails those that wait in vain. */
+export function reviewHeldWrites(
+  replicas: Replicas,
+  partition: Partition,
+  admission: Admission,
+): void {
+  const now = nowMs(replicas);
+  admission.heldAtMs = now;
+  if (now - admission.refusedAtMs > calmMs) admission.shedTimeoutMs = 0;
+  const isOverloaded = isAdvancing(replicas, partition);
+  if (isOverloaded) shedIfHopeless(admission, now);
+  const staleAtMs =
+    now - Math.min(4 * targetMsOf(replicas, partition), admission.shedTimeoutMs / 3);
+  const isDeferring = defersToLeader(replicas, partition);
+  const isLeader = partition.raft.role === Role.leader;
+  let notAccepted: KommanderError | undefined;
+  admission.held = admission.held.filter((held) => {
+    const { proposal, wait, sinceMs } = held;
+    const isLate = wait.deadlineMs <= now;
+    const isShed = sinceMs < staleAtMs && timeoutMsOf(held) <= admission.shedTimeoutMs;
+    const isMisrouted =
+      (!isLeader && !proposal.mayForward) ||
+      proposal.rangeVersion < partition.keyRange.applied.version;
+    if (wait.isSettled || (isDeferring && wait.mayMove) || (isLate && !isOverloaded)) {
+      notAccepted ??= proposalNotAccepted(replicas, partition);
+      fail(partition, proposal, notAccepted);
+    } else if (isOverloaded && (isLate || isShed)) refuse(replicas, partition, admission, held);
+    // The usual checks tell its caller where to go.
+    else if (isMisrouted) requeue(partition, admission, held, now);
+    else return true;
+    admission.heldCount -= proposal.size;
+    return false;
+  });
+  markDirty(replicas, partition);
+}
+
+/** Takes all held writes. They stay counted. */
+export function takeHeld({ proposals: { admission } }: Partition): Proposal[] {
+  if (admission === undefined) return [];
+  admission.heldCount = 0;
+  return admission.held.splice(0).map(({ proposal }) => proposal);
+}
+
+/** How many more entries this node may put into the log now. */
+function roomOf(replicas: Replicas, partition: Partition, admission: Admission): number {
+  const { sentCount, heldCount } = admission;
+  if (isBusyMoving(partition)) return 0;
+  // If the sampled write has failed, only the answer to another can end the sample.
+  if (isOverdue(replicas, partition, admission)) return sentCount === 0 ? 1 : 0;
+  const window = windowOf(replicas, partition);
+  // A part of the window is always this node's, so that other nodes cannot starve its callers.
+  const room = Math.max(window - backlogOf(partition, admission), window / 4 - sentCount);
+  // Held writes leave in portions, which share their messages and syncs.
+  return heldCount > 0 && room < window / 8 ? 0 : room;
+}
+
+function admit(admission: Admission, proposal: Proposal): void {
+  assert(proposal.serial === 0, 'a write is admitted once');
+  proposal.serial = ++admission.serial;
+  admission.sentCount += proposal.size;
+}
+
+function hold(
+  admission: Admission,
+  proposal: Proposal,
+  wait: HeldWrite['wait'],
+  now: number,
+): void {
+  if (now - admission.heldAtMs > calmMs / 4 && admission.held.length === 0)
+    beginMeasuring(admission, now);
+  admission.heldAtMs = now;
+  admission.held.push({ proposal, wait, sinceMs: now, attemptMs: wait.deadlineMs - now });
+  admission.heldCount += proposal.size;
+  // A new attempt would lose this one's place.
+  wait.deadlineMs = wait.callDeadlineMs ?? wait.deadlineMs;
+}
+
+function beginMeasuring(admission: Admission, now: number): void {
+  admission.busySinceMs = now;
+  admission.answeredCount = 0;
+}
+
+function release(
+  replicas: Replicas,
+  partition: Partition,
+  admission: Admission,
+  room: number,
+): void {
+  const now = nowMs(replicas);
+  const commandMs = commandMsOf(replicas, partition);
+  const latencyMs = Math.min(admission.latencyMs, 1.5 * targetMsOf(replicas, partition));
+  const backlog = backlogOf(partition, admission);
+  const isOverloaded = isAdvancing(replicas, partition);
+  let [takenCount, addedCount] = [0, 0];
+  for (const held of admission.held) {
+    if (addedCount >= room) break;
+    const { size } = held.proposal;
+    const applyMs = (backlog + addedCount + size) * commandMs;
+    const expectedMs = Math.max(applyMs, latencyMs);
+    const isLate = now + expectedMs > held.wait.deadlineMs;
+    // Until writes are answered, the estimate may rest on a single slow call.
+    if (isLate && !isOverloaded && admission.sentCount > 0) break;
+    takenCount += 1;
+    admission.heldCount -= size;
+    if (isLate && isOverloaded) refuse(replicas, partition, admission, held);
+    else {
+      addedCount += size;
+      requeue(partition, admission, held, now);
+    }
+  }
+  admission.held.splice(0, takenCount);
+}
+
+function requeue(partition: Partition, admission: Admission, held: HeldWrite, now: number): void {
+  const { proposal, wait, attemptMs } = held;
+  wait.deadlineMs = Math.min(wait.deadlineMs, now + attemptMs);
+  admit(admission, proposal);
+  partition.proposals.queue.push(proposal);
+}
+
+function refuse(
+  replicas: Replicas,
+  partition: Partition,
+  admission: Admission,
+  held: HeldWrite,
+): void {
+  const error = overloadRefusal(replicas, partition, admission);
+  if (timeoutMsOf(held) > admission.shedTimeoutMs) shedLike(admission, held, nowMs(replicas));
+  fail(partition, held.proposal, error);
+}
+
+/**
+ * Begins to shed if writes keep coming although the queue is full, or although they cannot have
+ * their turn in time at the rate that has held for a third of their timeout.
+ */
+function shedIfHopeless(admission: Admission, now: number): void {
+  const newest = admission.held.at(-1) as HeldWrite;
+  const timeoutMs = timeoutMsOf(newest);
+  if (now - newest.sinceMs > calmMs / 4 || timeoutMs <= admission.shedTimeoutMs) return;
+  const busyMs = now - admission.busySinceMs;
+  const waitMs = admission.latencyMs + (admission.heldCount * busyMs) / admission.answeredCount;
+  const isFull = now - admission.fullAtMs < calmMs / 4 && busyMs > calmMs;
+  if (isFull || (busyMs > timeoutMs / 3 && waitMs > 1.1 * timeoutMs))
+    shedLike(admission, newest, now);
+}
+
+/** Callers with more patience than this one may still wait. */
+function shedLike(admission: Admission, held: HeldWrite, now: number): void {
+  admission.shedTimeoutMs = 1.25 * timeoutMsOf(held);
+  admission.refusedAtMs = now;
+}
+
+function timeoutMsOf({ wait, sinceMs }: HeldWrite): number {
+  return wait.deadlineMs - sinceMs;
+}

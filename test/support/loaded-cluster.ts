@@ -1,0 +1,268 @@
+// Three nodes with default options in virtual time, whose capacity is known: one write takes
+// `costMs` in the state machine or on the disk, and all other work takes no time. Node a leads.
+
+import type { TestContext } from 'node:test';
+import { setTimeout as reallySleep } from 'node:timers/promises';
+import { must } from '../../src/base/assert.ts';
+import { createClient } from '../../src/client/with-recipes.ts';
+import {
+  command,
+  defineMachine,
+  type KommanderNode,
+  openNode,
+  query,
+  type StartOptions,
+} from '../../src/index.ts';
+import type { Timer } from '../../src/ports/clock.ts';
+import type { StateMachine } from '../../src/ports/state-machine.ts';
+import { openRecipes, recipeMachine } from '../../src/recipes/index.ts';
+import { type VirtualClock, virtualClock } from '../../src/testing/virtual-clock.ts';
+import { memoryNetwork } from '../../src/transport/memory.ts';
+import { memoryWal } from '../../src/wal/memory.ts';
+import { type BusyLoop, busyLoop } from './busy-loops.ts';
+
+const ids = ['a', 'b', 'c'] as const;
+type Id = (typeof ids)[number];
+const diskWriteBytes = 4_000;
+
+export interface Load {
+  /**
+   * `async` is a raw machine that waits. `disk` (raw) and `map` (a recipe) cost time on the disk.
+   */
+  readonly kind: 'command' | 'raw' | 'async' | 'disk' | 'map';
+  readonly at: Id | 'all' | 'client';
+  readonly costMs: number;
+  /** What each call of the machine `async` takes besides. */
+  readonly callMs?: number;
+  /** This node applies at half the speed. */
+  readonly slow?: Id;
+  readonly clients?: number;
+  readonly timeoutMs?: number;
+  readonly options?: Partial<StartOptions>;
+}
+
+/** A place with callers. */
+interface Site {
+  readonly loop: BusyLoop;
+  readonly write: (serial: number) => Promise<unknown>;
+  readonly read: () => Promise<unknown>;
+  readonly lock: () => Promise<{ readonly signal: AbortSignal }>;
+}
+
+export interface LoadedCluster {
+  readonly load: Load;
+  readonly time: VirtualClock;
+  readonly sites: readonly Site[];
+  readonly hotId: number;
+  /** The serial numbers of the writes that node c has applied. */
+  readonly applied: number[];
+  /** What every sync takes. */
+  readonly disk: { syncMs: number };
+  on<Result>(id: Id, work: (node: KommanderNode) => Promise<Result>): Promise<Result>;
+  readonly drive: <Result>(promise: Promise<Result>) => Promise<Result>;
+}
+
+export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedCluster> {
+  const { kind, costMs, callMs = 0 } = load;
+  const [time, network, disk] = [virtualClock(), memoryNetwork(), { syncMs: 0 }];
+  const newLoop = (): BusyLoop =>
+    busyLoop(time, (loop) => {
+      running = loop;
+    });
+  const loops = { a: newLoop(), b: newLoop(), c: newLoop(), client: newLoop() };
+  let running = loops.a;
+  const nodes = new Map<Id, KommanderNode>();
+  const nodeOf = (id: Id): KommanderNode => must(nodes.get(id), 'the node is open');
+  const on: LoadedCluster['on'] = (id, work) => loops[id].run(() => work(nodeOf(id)));
+  async function drive<Result>(
+    promise: Promise<Result>,
+    pass = () => time.run(20),
+  ): Promise<Result> {
+    let isOver = false;
+    void Promise.allSettled([promise]).then(() => {
+      isOver = true;
+    });
+    while (!isOver) await pass();
+    return await promise;
+  }
+
+  const applied: number[] = [];
+  function costOf(serials: readonly number[]): number {
+    if (running === loops.c) for (const serial of serials) applied.push(serial);
+    return serials.length * costMs * (load.slow && running === loops[load.slow] ? 2 : 1);
+  }
+  type Input = { readonly key: string; readonly serial: number };
+  const validate = (value: unknown) => ({ value: value as Input });
+  const types = undefined as { input: Input; output: Input } | undefined;
+  const input = { '~standard': { version: 1, vendor: 'test', validate, types } } as const;
+  const how = { input, public: true, key: ({ key }: Input) => key } as const;
+  const hot = defineMachine({
+    initial: () => new Map<string, number>(),
+    keyed: true,
+    commands: {
+      put: command(how, (map: Map<string, number>, { key, serial }: Input) => {
+        running.spend(costOf([serial]));
+        map.set(key, serial);
+      }),
+    },
+    queries: { get: query(how, (map: Map<string, number>, { key }: Input) => map.get(key)) },
+  });
+  const stateMachine = (): StateMachine => ({
+    apply(entries) {
+      const ms = costOf(entries.map(({ data }) => Number(Buffer.from(data).toString())));
+      if (kind === 'raw') running.spend(ms);
+      return kind === 'async' ? running.wait(callMs + ms) : undefined;
+    },
+    query: () => new Uint8Array(1),
+  });
+
+  const isOnDisk = kind === 'disk' || kind === 'map';
+  const members = { a: '127.0.0.1:1', b: '127.0.0.1:2', c: '127.0.0.1:3' };
+  let isClosed = false;
+  const openings: Promise<unknown>[] = [];
+  for (const [seed, nodeId] of ids.entries()) {
+    const [clock, transport, wal] = [loops[nodeId], network.transport(), memoryWal()];
+    const listening = Promise.withResolvers<void>();
+    const opening = clock.run(() =>
+      openNode({
+        nodeId,
+        members,
+        listen: members[nodeId],
+        clock,
+        seed,
+        partitions: 1,
+        logger() {},
+        transport: {
+          ...transport,
+          open: (context) => transport.open(context).finally(listening.resolve),
+          send(peer, lane, frame, onSent) {
+            const copy = { ...frame, items: [...frame.items] };
+            clock.after(0.5, () => isClosed || transport.send(peer, lane, copy, onSent));
+            return true;
+          },
+        },
+        wal: {
+          ...wal,
+          durable: true,
+          async write(batch) {
+            const entries = isOnDisk ? batch.writes.flatMap((each) => each.entries) : [];
+            const bytes = entries.reduce((sum, { start, end }) => sum + end - start, 0);
+            if (batch.sync && disk.syncMs > 0)
+              await clock.wait(disk.syncMs + (bytes / diskWriteBytes) * costMs);
+            return await wal.write(batch);
+          },
+        },
+        machines: { recipes: recipeMachine, ...(kind === 'command' && { hot }) },
+        ...(kind !== 'command' && { stateMachine }),
+        ...(load.at === 'client' && { http: { listen: '127.0.0.1:0', insecure: true } }),
+        ...load.options,
+      }),
+    );
+    openings.push(opening.then((node) => nodes.set(nodeId, node)));
+    // Loading modules and listening take no virtual time.
+    await drive(Promise.race([opening, listening.promise]), () =>
+      time.settle().then(() => reallySleep(1)),
+    );
+  }
+  await drive(Promise.all(openings));
+  t.after(async () => {
+    isClosed = true;
+    await drive(Promise.all(ids.map((id) => on(id, (node) => node.close()))));
+  });
+  disk.syncMs = 1;
+  await drive(on('a', (node) => node.waitForReady({ timeoutMs: 60_000 })));
+  await time.run(2_000);
+  for (const { partitionId } of nodeOf('a').status().partitions)
+    await drive(on('a', (node) => node.transferLeadership(partitionId, 'a')));
+
+  const limits = load.timeoutMs === undefined ? {} : { timeoutMs: load.timeoutMs };
+  const inputOf = (serial: number): Input => ({ key: `k${serial % 1_000}`, serial });
+  function nodeSite(id: Id): Site {
+    const [node, loop] = [nodeOf(id), loops[id]];
+    const recipes = openRecipes(node, { clock: loop });
+    const service = kind === 'command' ? node.service(hot) : undefined;
+    return {
+      loop,
+      write(serial) {
+        if (service !== undefined) return service.put(inputOf(serial), limits);
+        const data = `${serial}`.padEnd(isOnDisk ? diskWriteBytes : 0);
+        return kind === 'map'
+          ? recipes.map('map').set('key', data)
+          : node.replicate(1, 'put', data, limits);
+      },
+      read: () => service?.get(inputOf(0)) ?? node.query(1, new Uint8Array(1)),
+      lock: () => recipes.lock('held').acquire(),
+    };
+  }
+  function clientSite(): Site {
+    const urls = Object.values(members).map((each) => `http://${each}`);
+    const client = createClient({ urls, fetch: fetchOn(loops, on) });
+    const service = client.service<typeof hot>('hot');
+    return {
+      loop: loops.client,
+      write: (serial) => service.put(inputOf(serial), limits),
+      read: () => service.get(inputOf(0)),
+      lock: () => client.lock('held').acquire(),
+    };
+  }
+  if (load.at === 'client') replaceGlobalTime(t, () => running);
+  const sites =
+    load.at === 'client'
+      ? Array.from({ length: load.clients ?? 1 }, clientSite)
+      : (load.at === 'all' ? ids : [load.at]).map(nodeSite);
+  for (const { loop, write, read } of sites) await drive(loop.run(() => write(0).then(read)));
+  await time.run(1_000);
+  applied.length = 0;
+  const hotId = kind === 'command' ? nodeOf('a').partitionOf('k0', hot) : 1;
+  return { load, time, sites, hotId, applied, disk, on, drive };
+}
+
+/** Hands the client's requests to the nodes, without sockets. */
+function fetchOn(loops: Record<Id | 'client', BusyLoop>, on: LoadedCluster['on']): typeof fetch {
+  return (url, init) =>
+    new Promise((resolve, reject) => {
+      const id = must(ids[Number(new URL(url as string).port) - 1], 'the URL is that of a node');
+      const signal = must(init?.signal ?? undefined, 'the client can abort its requests');
+      const back = (work: () => void): void =>
+        void loops[id].after(0, () => loops.client.defer(() => signal.aborted || work()));
+      let stream: ReadableStreamDefaultController;
+      const body = new ReadableStream({
+        start(controller) {
+          stream = controller;
+        },
+      });
+      signal.addEventListener('abort', () => {
+        reject(signal.reason as Error);
+        stream.error(signal.reason);
+      });
+      on(id, async ({ http }) => {
+        const response = await must(http, 'the node has a port').fetch(new Request(url, init));
+        back(() => resolve(new Response(body, response)));
+        for await (const piece of response.body ?? []) back(() => stream.enqueue(piece));
+        back(() => stream.close());
+      }).catch(reject);
+    });
+}
+
+/** The client has no option for a clock. `t.mock` would record each of the many calls. */
+function replaceGlobalTime(t: TestContext, running: () => BusyLoop): void {
+  const replace = (owner: object, name: string, value: unknown): void => {
+    const former: unknown = Reflect.get(owner, name);
+    Reflect.set(owner, name, value);
+    t.after(() => Reflect.set(owner, name, former));
+  };
+  const reallyClear = clearTimeout;
+  let drawCount = 0;
+  replace(globalThis, 'setTimeout', (callback: () => void, ms: number) => {
+    const timer = { ...running().setTimer(Math.max(1, ms), callback), unref: (): Timer => timer };
+    return timer;
+  });
+  replace(globalThis, 'clearTimeout', (timer?: Timer | NodeJS.Timeout) =>
+    timer && 'cancel' in timer ? timer.cancel() : reallyClear(timer),
+  );
+  // With the `fetch` of Node.js in its place, the client would wait for real turns.
+  replace(globalThis, 'fetch', () => Promise.reject(new Error('there is no network')));
+  replace(performance, 'now', () => running().monotonicMs());
+  replace(Date, 'now', () => running().wallMs());
+  replace(Math, 'random', () => (++drawCount * 0.618_034) % 1);
+}
