@@ -16,6 +16,8 @@ export interface Point {
 export interface Axis {
   readonly title: string;
   readonly scale: 'linear' | 'log' | 'bytes';
+  /** The figures are shares, so 0 is drawn too, and no panel is logarithmic. */
+  readonly hasShares?: boolean;
 }
 
 const panel = { width: 280, height: 208, left: 46, right: 256, top: 34, bottom: 164 };
@@ -54,13 +56,13 @@ function drawPanel(title: string, axis: Axis, points: readonly Point[]): readonl
   const figures = points.map(figureOf).filter((figure) => figure > 0);
   if (figures.length === 0) return [];
   const [lowest, highest] = [Math.min(...figures), Math.max(...figures)];
-  const isLog = highest > lowest * linearRatioMax;
+  const isLog = !axis.hasShares && highest > lowest * linearRatioMax;
   const xTicks = [...new Set(points.map(({ x }) => x))];
   const yTicks = isLog ? logTicks(lowest, highest) : linearTicks(highest);
   const xOf = scale(xTicks, axis.scale !== 'linear', [left + 6, right]);
   const yOf = scale(yTicks, isLog, [bottom, top]);
   const lines = [...Map.groupBy(points, ({ line }) => line).values()].flatMap((all, at) => {
-    const line = all.filter((point) => figureOf(point) > 0);
+    const line = all.filter((point) => axis.hasShares || figureOf(point) > 0);
     return [
       `<g stroke="${colors[at]}" fill="${colors[at]}" stroke-width="2">`,
       `<polyline fill="none" points="${line.map((point) => `${xOf(point.x)},${yOf(figureOf(point))}`).join(' ')}"/>`,
