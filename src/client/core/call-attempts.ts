@@ -105,7 +105,7 @@ const smallBodyLengthMax = 65_536;
  */
 const hedgingCallsMax = 64;
 /** What an overloaded node may need for a write. With less time, its outcome would be unknown. */
-const overloadedAnswerMs = 2_000;
+const overloadedAnswerMs = { usually: 2_000, atMost: 5_000 } as const;
 /** After its refusal, the pauses begin with that of this round. */
 const overloadedRound = 4;
 /** An attempt that is aborted sooner says nothing about its server. */
@@ -210,7 +210,7 @@ function tryNextServer<Result>(call: ClientCall<Result>): number {
   if (server === undefined) return endRound(call);
   if (mustWait(call)) return Infinity;
   if ((call.reason || open.length > 0) && call.restMs() <= 0) return giveUp(call);
-  if (open.length === 0 && call.reason?.details.limitedBy && call.restMs() < overloadedAnswerMs)
+  if (call.reason?.details.limitedBy && open.every(isRunning) && isTooLateForOverload(call))
     return giveUp(call);
   call.askedCount += 1;
   if (open.some((each) => each.isRunning && each.server === server)) return 0;
@@ -222,6 +222,12 @@ function tryNextServer<Result>(call: ClientCall<Result>): number {
   call.awaited = begin(call, server);
   if (call.servers.length === 1) return Infinity;
   return request.waitMs || hedgeDelayMs(call, call.awaited, false);
+}
+
+/** A burst takes its chance. Once the client refuses calls anyway, known outcomes come first. */
+function isTooLateForOverload<Result>({ caller, restMs }: ClientCall<Result>): boolean {
+  const isShedding = [...caller.admission.lanes.values()].some((lane) => lane.shedTimeoutMs > 0);
+  return restMs() < overloadedAnswerMs[isShedding ? 'atMost' : 'usually'];
 }
 
 /** @returns the pause */

@@ -82,6 +82,11 @@ export function noteAnswer(lane: Lane, call: Timed, sentMs: number, nowMs: numbe
 export function noteTimeout(lane: Lane, call: Timed, nowMs: number): void {
   // If the calls beside it are quick, it has waited for something else, such as another partition.
   if (!isAdvancing(lane, call, nowMs) || lane.latencyMs < call.timeoutMs / 4) return;
+  noteRefusal(lane, call, nowMs);
+}
+
+/** Notes that a call which was sent has failed because of overload. */
+export function noteRefusal(lane: Lane, call: Timed, nowMs: number): void {
   shed(lane, call, nowMs);
   narrow(lane);
 }

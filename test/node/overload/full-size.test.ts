@@ -40,3 +40,8 @@ for (const kind of ['command', 'raw', 'disk'] as const)
       test(`a minute at ${times} times the capacity: ${kind} at ${at}`, async (t) => {
         await checkSpike(await loadedCluster(t, { kind, at, costMs: 4 }), { times, seconds: 60 });
       });
+
+test('a client whose calls under way alone exceed its timeout learns their outcomes', async (t) => {
+  const load = { kind: 'command', at: 'client', costMs: 10, timeoutMs: 7_000 } as const;
+  await checkSpike(await loadedCluster(t, load), { times: 3, seconds: 40 });
+});
