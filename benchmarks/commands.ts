@@ -49,7 +49,7 @@ interface Put {
   readonly value: string;
 }
 
-/** The map is small, because `typed` measures what the checkpoints of a large state cost. */
+/** The map is small, because `checkpoints` measures what the checkpoints of a large state cost. */
 const keys = Array.from({ length: 1_024 }, (_, at) => `customer-${1_000 + at}`);
 const value = 'v'.repeat(66);
 const bytes = new Uint8Array(100);
