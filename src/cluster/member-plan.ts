@@ -14,6 +14,7 @@ import type { memberRoles } from '../base/node-limits.ts';
 import type { MembershipChange } from '../ports/calls.ts';
 import type { NodeId } from '../ports/node-id.ts';
 import type { PartitionId } from '../ports/wal.ts';
+import { quorumSize } from '../raft/quorum.ts';
 import { type Site, siblingIds } from './hosts.ts';
 
 /**
@@ -246,7 +247,7 @@ export function missingMajority(
   { isReachable }: Pick<MemberWishes, 'isReachable'>,
 ): string | undefined {
   const missing = voters.filter((nodeId) => !isReachable(nodeId));
-  const neededCount = Math.floor(voters.length / 2) + 1;
+  const neededCount = quorumSize(voters.length);
   if (voters.length - missing.length >= neededCount) return undefined;
   return `of its new voters ${voters.join(', ')}, ${neededCount} must be reachable, but ${missing.join(', ')} ${missing.length === 1 ? 'is' : 'are'} not; start them, or choose others`;
 }

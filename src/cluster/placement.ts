@@ -8,6 +8,7 @@
 
 import type { NodeId } from '../ports/node-id.ts';
 import type { PartitionId } from '../ports/wal.ts';
+import { isMajority } from '../raft/quorum.ts';
 import type { Site } from './hosts.ts';
 import { keptVotersMin, onePerHost, siblingsOf } from './hosts.ts';
 import type { MemberRole } from './member-plan.ts';
@@ -84,7 +85,7 @@ export function isAvailable({ state }: PlacedNode): boolean {
 }
 
 export function hasReachableMajority(voters: readonly PlacedNode[]): boolean {
-  return 2 * voters.filter(({ state }) => state === 'unreachable').length < voters.length;
+  return isMajority(voters.filter(({ state }) => state !== 'unreachable').length, voters);
 }
 
 /** How many of `others` are in the node's zone. A node without a zone shares none. */

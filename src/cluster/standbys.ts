@@ -8,6 +8,7 @@
 
 import type { NodeId } from '../ports/node-id.ts';
 import type { PartitionId } from '../ports/wal.ts';
+import { isMajority } from '../raft/quorum.ts';
 import { withHostRoles } from './host-roles.ts';
 import { onePerHost, siblingsOf } from './hosts.ts';
 import type { MemberRole } from './member-plan.ts';
@@ -80,7 +81,7 @@ export function failingAlone(
 ): Set<NodeId> {
   const working = partitions.filter(({ partitionId, voters }) => {
     const able = voters.filter((nodeId) => failures.get(nodeId)?.has(partitionId) === false);
-    return 2 * able.length > voters.length;
+    return isMajority(able.length, voters);
   });
   const workingIds = new Set(working.map(({ partitionId }) => partitionId));
   const failing = [...failures].filter(([, ids]) => [...ids].some((id) => workingIds.has(id)));
@@ -112,7 +113,7 @@ export function nextVoteChange(survey: VoterSurvey): VoteChange | undefined {
   // Nor may it do so while the voters with a higher value are unreachable.
   const isAgreed =
     lacking.length === 0 ||
-    (2 * having.length > voters.length && having.filter(isReachable).length > lacking.length);
+    (isMajority(having.length, voters) && having.filter(isReachable).length > lacking.length);
   const countMin = isAgreed ? count : Math.max(count, voters.length);
   const going = [
     ...voters.filter(isOverdue),

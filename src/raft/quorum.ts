@@ -23,6 +23,11 @@ export function quorumSize(voterCount: number): number {
   return Math.floor(voterCount / 2) + 1;
 }
 
+/** Whether `count` of one set of voters are a majority of it. An empty set has none. */
+export function isMajority(count: number, voters: readonly unknown[]): boolean {
+  return voters.length > 0 && count >= quorumSize(voters.length);
+}
+
 /**
  * The highest index that a quorum has stored: in a joint configuration a quorum of each half.
  *

@@ -1,6 +1,6 @@
-// Imports the package's own modules with less work. A server has over a thousand of them, and for
-// each of their imports Node.js would examine the file and read `package.json`, which is a third of
-// the start. Only the package's programs use this: a library must not hook its host's loader.
+// Imports the package's own modules with less work. A server has about 500 of them, and for
+// each of their imports Node.js would examine the file and read `package.json`, which is an eighth
+// of the start. Only the package's programs use this: a library must not hook its host's loader.
 
 import module from 'node:module';
 

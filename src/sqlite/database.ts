@@ -68,7 +68,7 @@ export function databaseOf(current: () => Connection | undefined): Database {
     return {
       next() {
         const next = connection.timedAttempt(sql, () => rows.next());
-        // This use of `prepareCached` keeps its statement from the garbage collector.
+        // This use of `prepared` keeps its statement from the garbage collector.
         return next.done === true ? next : { value: rowIn(prepared, rowFormat, next.value) };
       },
       return: () => rows.return?.() as IteratorResult<object>,

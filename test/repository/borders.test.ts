@@ -52,7 +52,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
   base: [],
   raft: ['base'],
   ports: ['base', 'raft/types'],
-  cluster: ['base', 'raft/types', 'ports'],
+  cluster: ['base', 'raft/types', 'raft/quorum', 'ports'],
   // Of the recipes, only what `src/recipes/tsconfig.anywhere.json` has compiles in the client.
   client: ['base', 'cluster/hash-ranges', 'recipes'],
   time: ['base', 'ports'],

@@ -21,7 +21,7 @@ const pollMs = 200;
 /** A day: longer than any migration that a cluster would bear. */
 const waitMs = 86_400_000;
 /** A member that has just been restarted is back within this many polls. */
-const absentPollsMax = 50;
+const missingMemberPollsMax = 50;
 
 type MigrationRequest = Omit<ReturnType<typeof readRequest>, 'edits'>;
 
@@ -108,15 +108,15 @@ function run(
   const target = targetOf(command);
   return withProgress(command, `migrating ${body.service}`, async (progress) => {
     const files = new Set<string>();
-    let absentPolls = 0;
-    let isAbsent = false;
+    let missingMemberPolls = 0;
+    let isServiceAbsent = false;
     const isDone = async (): Promise<boolean> => {
       const round = await requestMigration(target, body);
       for (const name of round.dueFiles) files.add(name);
-      isAbsent = round.isAbsent === true;
+      isServiceAbsent = round.isAbsent === true;
       const reason = round.absence ?? undefined;
-      absentPolls = reason === undefined ? 0 : absentPolls + 1;
-      if (reason !== undefined && absentPolls > absentPollsMax)
+      missingMemberPolls = reason === undefined ? 0 : missingMemberPolls + 1;
+      if (reason !== undefined && missingMemberPolls > missingMemberPollsMax)
         throw new KommanderError(`"${body.service}" is not migrated: ${reason}`, {
           code: 'REQUEST_REFUSED',
           details: { reason },
@@ -124,7 +124,8 @@ function run(
       progress(reason ?? (round.dueFiles.length > 0 ? 'the dry runs' : 'the switch'));
       return round.isDone;
     };
-    if (await waitUntil(isDone, { waitMs, pollMs })) return isAbsent ? undefined : [...files];
+    if (await waitUntil(isDone, { waitMs, pollMs }))
+      return isServiceAbsent ? undefined : [...files];
     throw new KommanderError('the migration has not ended; see kommander upgrade status', {
       code: 'WAIT_TIMEOUT',
       details: { timeoutMs: waitMs },

@@ -8,6 +8,7 @@ import type { Timestamp } from '../../ports/clock.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { ConfChangeError, changedConfState } from '../../raft/membership.ts';
+import { isMajority } from '../../raft/quorum.ts';
 import type { ConfState, LogIndex, ReplicaId } from '../../raft/types.ts';
 import { type Choice, type Chosen, rangeOf } from './choice.ts';
 import type { History } from './history.ts';
@@ -86,7 +87,7 @@ function outcomeWithoutLog(
     .filter((it) => voters.includes(it.replicaId) && !isOlderCopy(it, survivors))
     .filter(({ replicas }) => replicas.get(0)?.isSuspect === false);
   if (witnesses.length === 0) return 'lost';
-  return 2 * witnesses.length > voters.length ? 'complete' : 'uncertain';
+  return isMajority(witnesses.length, voters) ? 'complete' : 'uncertain';
 }
 
 /**
@@ -125,7 +126,7 @@ function isElectable(survivors: readonly Survivor[], stage: Stage): boolean {
     .filter(({ survivor }) => !isOlderCopy(survivor, survivors))
     .map(({ survivor }) => survivor.replicaId);
   const isQuorum = (voters: readonly ReplicaId[]): boolean =>
-    2 * voters.filter((id) => grantingVoters.includes(id)).length > voters.length;
+    isMajority(voters.filter((id) => grantingVoters.includes(id)).length, voters);
   const winsElection = ({ voters, votersOutgoing }: ConfState): boolean =>
     isQuorum(voters) && (votersOutgoing.length === 0 || isQuorum(votersOutgoing));
   let { confState } = stage.replica.base;

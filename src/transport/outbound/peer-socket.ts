@@ -40,7 +40,10 @@ export function openPeerSocket(
 ): Socket {
   const { host, port } = parseEndpoint(endpoint, { option: 'endpoint' });
   const where = {
-    ...{ host, port, lookup: addresses.lookup, autoSelectFamily: true },
+    host,
+    port,
+    lookup: addresses.lookup,
+    autoSelectFamily: true,
     autoSelectFamilyAttemptTimeout: Math.ceil(settings.connectTimeoutMs * addressTimeoutFraction),
   };
   if (tls === undefined) return connectTcp({ ...where, noDelay: true });

@@ -31,14 +31,14 @@ export function newsHandlers(
     'replicaReleased',
   ] as const)
     events.on(name, note);
-  let hasMap = true;
+  let isMapCopyCurrent = true;
   events.on('partitionsChanged', () => {
-    if (hasMap) channel.tell('mapChanged');
-    hasMap = false;
+    if (isMapCopyCurrent) channel.tell('mapChanged');
+    isMapCopyCurrent = false;
   });
   return {
     map() {
-      hasMap = true;
+      isMapCopyCurrent = true;
       return layers.cluster.map;
     },
     leaders() {

@@ -10,6 +10,7 @@ import { durationText, entriesText, listed } from '../../../base/wording.ts';
 import { machineField } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
+import { isMajority } from '../../../raft/quorum.ts';
 import type { Finding, FindingCause, ReplicaReport } from '../../shared/index.ts';
 import { logAnswer, longLogAdvice, missingVoters } from './answers.ts';
 import { bestReplica, type Facts, isLasting, lagOf, leaderAmong, votersOf } from './facts.ts';
@@ -161,7 +162,7 @@ function leaderlessSymptoms(
 function blocksQuorum(replica: ReplicaReport, missing: readonly NodeId[]): boolean {
   return [replica.voters, replica.votersOutgoing].some(
     (voters) =>
-      voters.length > 0 && 2 * voters.filter((id) => missing.includes(id)).length >= voters.length,
+      voters.length > 0 && !isMajority(voters.filter((id) => !missing.includes(id)).length, voters),
   );
 }
 

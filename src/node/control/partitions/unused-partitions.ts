@@ -5,6 +5,7 @@
 
 import { hasUnnamedKeys, partitionsOfSpace } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
+import { isMajority } from '../../../raft/quorum.ts';
 import { orNoAnswer } from '../../peers/index.ts';
 import { findMembers } from '../members/member-lookup.ts';
 import { type Operation, systemPartition } from '../operation.ts';
@@ -31,7 +32,7 @@ export async function unusedPartitionIds(operation: Operation): Promise<Set<Part
     ({ nodeId }, at) => answers[at] && voters.includes(nodeId),
   );
   // In a joint configuration these are the new voters, a majority of which has every commit.
-  return new Set(2 * answered.length > voters.length ? partitionsOfSpace(map, 0) : []);
+  return new Set(isMajority(answered.length, voters) ? partitionsOfSpace(map, 0) : []);
 }
 
 /** A node without any machine runs them as plain logs. */

@@ -12,6 +12,7 @@
 // could not be prepared.
 
 import type { NodeId } from '../../../ports/transport.ts';
+import { isMajority } from '../../../raft/quorum.ts';
 import { markBits, statuses } from '../../../services/service/outcome-hashes.ts';
 import type { Verdict } from '../../shared/index.ts';
 import {
@@ -107,8 +108,8 @@ function majorityOf(
   doubt: SuspectedDivergence,
   { voters }: ReplicaGroup,
 ): readonly NodeId[] | undefined {
-  return groupsOf(doubt).find(
-    (group) => 2 * group.filter((nodeId) => voters.includes(nodeId)).length > voters.length,
+  return groupsOf(doubt).find((group) =>
+    isMajority(group.filter((nodeId) => voters.includes(nodeId)).length, voters),
   );
 }
 

@@ -35,7 +35,7 @@ import { cannotStore, committedIndex, notePeerPositions } from './lagging-replic
 
 export const lagLimits = {
   /** Election timeouts for the answer of a peer. */
-  answerElections: 2,
+  answerElectionTimeouts: 2,
   /**
    * After this many consecutive verdicts of lag on one replica, the whole node has "lasting lag",
    * even if that replica still applies entries.
@@ -165,7 +165,10 @@ export async function progressOf(
   partitions: readonly Partition[],
 ): Promise<Progress | undefined> {
   const request = partitions.map(({ id }) => id);
-  const limits = limitsIn(replicas, lagLimits.answerElections * replicas.settings.electionMs);
+  const limits = limitsIn(
+    replicas,
+    lagLimits.answerElectionTimeouts * replicas.settings.electionMs,
+  );
   try {
     return await callPeer(replicas.peers, peer, { topic: progressTopic, request, limits });
   } catch (error) {

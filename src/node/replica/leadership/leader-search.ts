@@ -18,7 +18,7 @@ import { hasReplica, isRunning, type Partition } from '../state/partition.ts';
 import { submitLeaderWait } from './leadership.ts';
 
 /** Election timeouts for which a peer's answer is awaited. */
-const answerElections = 2;
+const answerElectionTimeouts = 2;
 /** Election timeouts after which a search without a winner ends: the replicas may have moved. */
 const electionWaitElections = 0.5;
 
@@ -37,7 +37,7 @@ export async function awaitSearch(
   const { electionMs, queuedEntriesMax } = replicas.settings;
   const { waiters, survey } = beginSearch(replicas, partition);
   if (waiters.size >= queuedEntriesMax) return [];
-  await pauseFor(replicas, limits, 2 * answerElections * electionMs, waiters);
+  await pauseFor(replicas, limits, 2 * answerElectionTimeouts * electionMs, waiters);
   return partition.leadership.discoveredLeader === undefined ? survey.held.keys() : [];
 }
 
@@ -133,7 +133,7 @@ async function tryAsk<Request, Response>(
   call: Pick<PeerCall<Request, Response>, 'topic' | 'request'>,
 ): Promise<Response | undefined> {
   const { peers, settings } = replicas;
-  const deadlineMs = nowMs(replicas) + answerElections * settings.electionMs;
+  const deadlineMs = nowMs(replicas) + answerElectionTimeouts * settings.electionMs;
   const limits = { deadlineMs, signal: undefined };
   try {
     return await tryCallPeer(peers, peer, {

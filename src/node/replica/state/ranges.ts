@@ -41,7 +41,7 @@ export interface KeyRangeState {
   askAtTick: number;
 }
 
-export function newRanging(applied: RangeState, sinceIndex: LogIndex): KeyRangeState {
+export function newKeyRangeState(applied: RangeState, sinceIndex: LogIndex): KeyRangeState {
   return {
     applied,
     sinceIndex,

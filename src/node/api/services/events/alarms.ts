@@ -1,7 +1,8 @@
 // A subscription reads a service's events from the journals (the stored lists of events) of all its
 // partitions. `Alarms` tells it which partition to read next. Partitions split and merge, so this
-// is tracked by ranges of key hashes. To "ring" a range is to mark it as due for a read. The
-// subscription takes a due range with `next` and reads it. Having read all, it calls `ringAfter`.
+// is tracked by ranges of key hashes. A range is marked as due when it needs a read. The
+// subscription takes a due range with `next` and reads it. Having read all, it calls
+// `markDueAfter`.
 //
 // Like the change feed of a log, this does not poll: it waits for the next log entry of each
 // partition, at a peer if this node's replica lags or this node has none.
@@ -77,8 +78,8 @@ export class Alarms {
     this.#wake?.();
   }
 
-  /** Rings after a delay, which replaces an earlier delay of the same partition. */
-  ringIn(range: MachineRange, delayMs: number): void {
+  /** Marks the range after a delay, which replaces an earlier delay of the same partition. */
+  markDueIn(range: MachineRange, delayMs: number): void {
     const { clock } = this.#journals.access.owner.timing;
     this.#timers.get(range.partitionId)?.cancel();
     this.#timers.set(
@@ -87,8 +88,8 @@ export class Alarms {
     );
   }
 
-  /** Rings when the partition has an entry after `index`. A split or merge is an entry too. */
-  ringAfter(range: MachineRange, index: LogIndex): void {
+  /** Marks the range when its partition has an entry after `index`, such as a split or merge. */
+  markDueAfter(range: MachineRange, index: LogIndex): void {
     if (!this.#watchedPartitions.has(range.partitionId)) void this.#watch(range, index + 1);
   }
 

@@ -10,7 +10,7 @@
 //
 // Progress is a position for each hash (`Spans` map ranges of hashes to numbers), so a key whose
 // handler is slow or has failed stays behind while the others continue. An assignment that cannot
-// go on ends, and "rings" its range (`alarms.ts`) to have it read again now, after a delay, or
+// go on ends, and marks its range as due (`alarms.ts`) to have it read again now, after a delay, or
 // after the partition's next entry (docs/internals/sessions-and-feeds.md#attempts).
 
 import { must } from '../../../../base/assert.ts';
@@ -136,17 +136,17 @@ async function readRound(assignment: Assignment): Promise<Round | undefined> {
     alarms.markDue(range);
     return undefined;
   }
-  alarms.ringAfter(range, state.index);
+  alarms.markDueAfter(range, state.index);
   const claimedMs = otherClaimsRemainingMs(access, state, assignment.runner);
   if (claimedMs > 0) {
-    alarms.ringIn(range, Math.max(retryPauseMs, claimedMs));
+    alarms.markDueIn(range, Math.max(retryPauseMs, claimedMs));
     return undefined;
   }
   overlay(done, range, state.positions, Math.max);
   const timeMs = timeMsOf(assignment, state);
   const failing = state.deliveries?.failures ?? [];
   const dueMs = Math.min(...failing.flatMap((it) => (it.dueMs > timeMs ? it.dueMs : [])));
-  if (Number.isFinite(dueMs)) alarms.ringIn(range, dueMs - timeMs);
+  if (Number.isFinite(dueMs)) alarms.markDueIn(range, dueMs - timeMs);
   // `open` is 1 for the hashes whose records may be delivered in this round. Any key that is
   // started may fall behind, and only so many may. At that limit, only the keys that have failed
   // before are open, because they are behind already. A key is never open while its handler runs,

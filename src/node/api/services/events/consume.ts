@@ -2,7 +2,7 @@
 // subscriber whose progress the cluster stores). Like the worker of a queue, it continues after the
 // cluster was unavailable.
 //
-// The main loop waits until `alarms` "rings" a partition, which means that it may have new events.
+// The main loop waits until `alarms` marks a partition as due, because it may have new events.
 // It then starts an assignment (`assignment.ts`): a task that claims (leases) that partition,
 // handles its events, and ends when none are left. All assignments share one pool, which limits how
 // many handlers run at a time.
@@ -102,8 +102,8 @@ async function runPool(work: ConsumerContext, report: HandlerPool['report']): Pr
         .then(() => {
           pool.assignments.delete(key);
           runs.delete(run);
-          // The partition is looked at again if it was rung since the assignment's last read, or if
-          // the assignment has claimed it.
+          // The partition is looked at again if it became due since the assignment's last read, or
+          // if the assignment has claimed it.
           if (assignment.isRung || assignment.hasClaimed) alarms.markDue(range);
         });
       runs.add(run);

@@ -118,7 +118,7 @@ async function* pagesOfAllKeys(subscription: Subscription): AsyncGenerator<Step,
       const range = await nextRange(subscription);
       const page = await readPage(subscription, range, 'records');
       // At the journal's end, read again after the partition's next entry; otherwise at once.
-      if (page?.isLast) alarms.ringAfter(range, page.index);
+      if (page?.isLast) alarms.markDueAfter(range, page.index);
       else alarms.markDue(range);
       if (page !== undefined) yield consumePage(subscription, page);
     }

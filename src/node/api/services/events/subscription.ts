@@ -12,7 +12,7 @@
 //   share the name, so each takes a claim (a lease) on a partition before it delivers a page.
 // - As a hold, it stores its cursor itself, and the partitions retain the records for it.
 //
-// To "ring" a range (`alarms.ts`) schedules another read of it.
+// Marking a range as due (`alarms.ts`) schedules another read of it.
 
 import { must } from '../../../../base/assert.ts';
 import {
@@ -289,7 +289,7 @@ export async function* turnItems(
     }
     done = restrictedTo(cursor.positions, range);
     isEnding = false;
-    if (page.isLast) alarms.ringAfter(range, page.index);
+    if (page.isLast) alarms.markDueAfter(range, page.index);
     else alarms.markDue(range);
   } finally {
     const hasAdvanced = JSON.stringify(done) !== JSON.stringify(page.positions);
@@ -345,8 +345,8 @@ async function claimPage(
   }
   if (page === undefined) alarms.markDue(range);
   else {
-    alarms.ringIn(range, Math.max(retryPauseMs, otherClaimsRemainingMs(access, page, runner)));
-    alarms.ringAfter(range, page.index);
+    alarms.markDueIn(range, Math.max(retryPauseMs, otherClaimsRemainingMs(access, page, runner)));
+    alarms.markDueAfter(range, page.index);
   }
   return undefined;
 }

@@ -278,8 +278,8 @@ export class Watch implements ChangeListener {
         onBegun();
         await journals.pause(isLocal ? watchTimes.localPauseMs : watchTimes.remotePauseMs);
         // Waits until the partition has another entry, or for `idleMs`.
-        alarms.ringAfter(range, index);
-        alarms.ringIn(range, watchTimes.idleMs);
+        alarms.markDueAfter(range, index);
+        alarms.markDueIn(range, watchTimes.idleMs);
         await alarms.next(signal);
         // A query that was woken returns soon, and a new watch would cost it a round trip.
         if (owner.timing.clock.monotonicMs() - this.#wokenAtMs >= watchTimes.idleMs)

@@ -2,7 +2,7 @@
 // state. That switch rules out a return to the earlier code for the whole machine, so it waits
 // until the migration has passed its dry run on all of the machine's partitions. The machines of a
 // node are deployed and rolled back together, so it also waits until the others can switch. These
-// rules are pure, like those of `versions/switch-plan.ts`.
+// rules are pure, like those of `service-versions/switch-plan.ts`.
 //
 // The input is a survey: what each member has reported (its `facts`) about its code and its replica
 // of each partition. `planSwitch` sums that up for one partition: `plan.version` is the latest

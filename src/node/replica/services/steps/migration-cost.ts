@@ -9,6 +9,7 @@
 
 import type { MigrationKind } from '../../../../ports/service-steps.ts';
 import type { NodeId } from '../../../../ports/transport.ts';
+import { isMajority } from '../../../../raft/quorum.ts';
 import { instanceOf } from '../../../../services/machine.ts';
 import { hasContact, peerLacks, poll } from '../../../peers/index.ts';
 import { limitsIn, nowMs } from '../../../shared/index.ts';
@@ -154,7 +155,7 @@ function awaitsVoter({ peers, settings }: Replicas, { raft }: Partition): boolea
   const silent = others.filter((peer) => !hasContact(peers, peer));
   const mayReturn = (peer: NodeId): boolean =>
     (peers.table.get(peer)?.silentTicks ?? 0) < returnElectionsMax * settings.electionTicks;
-  return others.length - silent.length <= voters.length / 2 && silent.some(mayReturn);
+  return !isMajority(others.length - silent.length, voters) && silent.some(mayReturn);
 }
 
 /**
