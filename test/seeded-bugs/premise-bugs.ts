@@ -15,7 +15,7 @@ export const premiseBugs: readonly SeededBug[] = [
     id: 'commit-index-lowered',
     says: 'A busy leader sends its appends with an earlier commit index.',
     profile: 'shortcuts',
-    seed: 1,
+    seed: 3,
     places: [
       {
         function: 'tryBatch',
@@ -36,7 +36,7 @@ export const premiseBugs: readonly SeededBug[] = [
     id: 'former-leader-holds-appends',
     says: 'A leader that steps down keeps the appends that it has held back.',
     profile: 'shortcuts',
-    seed: 1,
+    seed: 6,
     places: [{ function: 'handOut', beside: 'runTurn', change: { without: 'sendHeldAppends' } }],
   },
   {
