@@ -67,6 +67,8 @@ async function includeDashboard() {
   const list = JSON.stringify(sources, null, 1);
   const text = `export const dashboardFiles = async () => new Map(${list});\n`;
   writeIfChanged(path.join(folder, 'dashboard-files.js'), text);
+  const licence = readFileSync(path.join(root, 'node_modules/lit-html/LICENSE'), 'utf8');
+  writeIfChanged(path.join(dist, 'http/operators/LICENSE-lit-html'), licence);
   rmSync(path.join(folder, 'dashboard-files.js.map'), { force: true });
 }
 

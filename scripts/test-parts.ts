@@ -58,6 +58,7 @@ export const gatePaths: readonly string[] = [
 /** These run the compiler, which would take the processors from a cluster in real time. */
 export const compilerPaths: readonly string[] = [
   'test/docs/examples.',
+  'test/docs/site.',
   'test/docs/wallet.',
   'test/http/services/clusters.',
   'test/package/',

@@ -48,8 +48,10 @@ else build();
 // `using` nor a place for the watchdog, and its time limit is that of a whole process.
 const isNode22 = nodePath() === process.execPath && process.versions.node.startsWith('22.');
 const usualTimeoutMs = isNode22 ? 600_000 : undefined;
+// Our own reporter has no table of coverage.
+const isBrief = isQuick && !options.includes('--experimental-test-coverage');
 become([
-  ...prepareRunner(isSoak ? 7_200_000 : usualTimeoutMs, isQuick ? undefined : 'spec'),
+  ...prepareRunner(isSoak ? 7_200_000 : usualTimeoutMs, isBrief ? undefined : 'spec'),
   isNode22 ? '--import=./test/support/using-declarations.ts' : watchdogOption,
   ...options,
   ...selected,

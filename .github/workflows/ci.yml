@@ -1,5 +1,5 @@
 # The parts of `.ci/run`, each as a job of its own, and the quick tests on other platforms.
-# The nightly run has all parts of `.ci/run all`.
+# The nightly run and a release have all parts of `.ci/run all`.
 name: CI
 
 on:
@@ -9,6 +9,7 @@ on:
   schedule:
     - cron: "43 1 * * *"
   workflow_dispatch:
+  workflow_call:
 
 permissions:
   contents: read
@@ -53,7 +54,7 @@ jobs:
 
   nightly:
     name: ${{ matrix.part }}
-    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch'
+    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container: *debian

@@ -23,6 +23,7 @@ import { handshakeHeaders } from '../../src/transport/stream/grpc-framing.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { KeyKind } from '../../src/wal/rocksdb/keys.ts';
 import {
+  anchorOf,
   fencesOf,
   filesLike,
   guides,
@@ -259,15 +260,7 @@ function isAlive(page: string, link: string): boolean {
   return anchors.has(anchor);
 }
 
-/** Headings as GitHub names them in links. */
 function anchorsOf(markdown: string): Set<string> {
   const headings = markdown.replace(/^```[\s\S]*?^```$/gm, '').matchAll(/^#+ (.*)$/gm);
-  return new Set(
-    [...headings].map(([, heading = '']) =>
-      heading
-        .toLowerCase()
-        .replace(/[^\p{L}\p{N} _-]/gu, '')
-        .replaceAll(' ', '-'),
-    ),
-  );
+  return new Set([...headings].map(([, heading = '']) => anchorOf(heading)));
 }

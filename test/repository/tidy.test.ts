@@ -180,20 +180,37 @@ test('everything that the package exports has a source', () => {
   );
 });
 
-test('versions of packages are exact', () => {
+/** The dependencies that users cannot update, and why. */
+const pinned: Readonly<Record<string, string>> = {
+  '@connectrpc/connect': 'copied',
+  '@connectrpc/connect-node': 'copied',
+  devalue: 'copied',
+  'lit-html': 'copied',
+  '@nxtedition/rocksdb': 'native',
+  '@prometheus-io/client': 'used through private files',
+  croner: 'decides replicated results',
+  valibot: 'decides replicated results',
+};
+
+test('dependencies have caret ranges unless they must be pinned, and tools exact versions', () => {
   const { dependencies, devDependencies, optionalDependencies } = manifest;
   const tools = JSON.parse(readFileSync(path.join(root, 'tools/package.json'), 'utf8')) as Manifest;
-  const versions = {
-    ...dependencies,
-    ...devDependencies,
-    ...optionalDependencies,
-    ...tools.devDependencies,
-  };
+  const installed = { ...dependencies, ...optionalDependencies };
+  const patternOf = (name: string): RegExp =>
+    name in installed && !(name in pinned)
+      ? /^\^\d+\.\d+\.\d+$/
+      : /^(?:npm:[\w@/.-]+@)?\d+\.\d+\.\d+(?:-[\w.]+)?$/;
   expectNone(
-    Object.entries(versions)
-      .filter(([, version]) => !/^(?:npm:[\w@/.-]+@)?\d+\.\d+\.\d+(?:-[\w.]+)?$/.test(version))
+    Object.entries({ ...installed, ...devDependencies, ...tools.devDependencies })
+      .filter(([name, version]) => !patternOf(name).test(version))
       .map(([name, version]) => `${name}@${version}`),
   );
+});
+
+test('the notice lists every copied package', () => {
+  const notice = readFileSync(path.join(root, 'NOTICE.md'), 'utf8');
+  const copied = Object.keys(pinned).filter((name) => pinned[name] === 'copied');
+  expectNone(copied.filter((name) => !notice.includes(`\`${name}\``)));
 });
 
 test('the lock file names no download host', () => {

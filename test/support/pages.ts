@@ -77,6 +77,14 @@ export function isRun({ mark }: Fence): boolean {
   return mark === 'run' || mark === 'run new';
 }
 
+/** A heading as GitHub names it in links. */
+export function anchorOf(heading: string): string {
+  return heading
+    .toLowerCase()
+    .replace(/[^\p{L}\p{N} _-]/gu, '')
+    .replaceAll(' ', '-');
+}
+
 /** Targets of links, outside of code. */
 export function linksOf(markdown: string): string[] {
   const text = markdown.replace(/^```[\s\S]*?^```$/gm, '').replace(/`[^`\n]*`/g, 'code');

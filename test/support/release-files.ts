@@ -62,8 +62,10 @@ function installPackages(commit: string): string {
   return home;
 }
 
+/** The lowest version of each. */
 export function dependenciesIn(directory: string): Record<string, string> {
   const text = readFileSync(join(directory, 'package.json'), 'utf8');
   const lists = JSON.parse(text) as Record<string, Record<string, string>>;
-  return { ...lists.dependencies, ...lists.optionalDependencies };
+  const ranges = Object.entries({ ...lists.dependencies, ...lists.optionalDependencies });
+  return Object.fromEntries(ranges.map(([name, range]) => [name, range.replace('^', '')]));
 }

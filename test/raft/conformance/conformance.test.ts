@@ -19,7 +19,7 @@ const etcdData = process.env.ETCD_RAFT_DATA ?? '';
 const withData = {
   skip:
     etcdData === '' &&
-    'ETCD_RAFT_DATA does not name a clone of etcd/raft; CONTRIBUTING.md says how to get it',
+    'ETCD_RAFT_DATA does not name a clone of etcd/raft; see docs/internals/developing.md',
 };
 
 function runMain(...args: readonly string[]): { status: number | null; lines: readonly string[] } {

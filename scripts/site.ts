@@ -1,0 +1,96 @@
+// `npm run site`: builds the manual as a site with search, into `.kommander/site`. VitePress is
+// installed at the first run, and reads copies of the pages.
+//
+// SITE_BASE is the path below which the site is served (default `/`). SITE_SOURCE_URL is the
+// address of the repository's files; without it, links to source files become plain text.
+
+import { execFileSync } from 'node:child_process';
+import { cpSync, existsSync, rmSync } from 'node:fs';
+import path from 'node:path';
+import process from 'node:process';
+import {
+  anchorOf,
+  filesLike,
+  isInstalledOrBuilt,
+  linksOf,
+  read,
+  root,
+  writeInto,
+} from '../test/support/pages.ts';
+import { installedCommand } from './installed-command.ts';
+
+const { SITE_BASE: base = '/', SITE_SOURCE_URL: sourceUrl } = process.env;
+const pages = filesLike(['*.md', '{benchmarks,docs,examples}/**/*.md']).filter(
+  (page) => !isInstalledOrBuilt(page),
+);
+const images = 'docs/images';
+const vitepress = installedCommand('vitepress', '1.6.4');
+// A page imports Vue, so it must lie beside the generator's packages.
+const copies = path.join(vitepress, '../../../pages');
+const outDir = path.join(root, '.kommander/site');
+
+const config = {
+  title: 'Kommander',
+  description: 'A Raft consensus library for Node.js and TypeScript',
+  base,
+  outDir,
+  ignoreDeadLinks: 'localhostLinks',
+  themeConfig: {
+    search: { provider: 'local' },
+    nav: [
+      { text: 'Manual', link: '/docs/' },
+      { text: 'Examples', link: '/examples/' },
+      { text: 'Changelog', link: '/CHANGELOG' },
+    ],
+    sidebar: sidebar(),
+  },
+};
+
+rmSync(copies, { recursive: true, force: true });
+for (const page of pages) await writeInto(copies, siteName(page), withSiteLinks(page));
+cpSync(path.join(root, images), path.join(copies, images), { recursive: true });
+await writeInto(
+  copies,
+  '.vitepress/config.mjs',
+  // Headings get the anchors that they have in the repository, and braces are no attributes.
+  `export default { ...${JSON.stringify(config)}, markdown: { anchor: { slugify: ${anchorOf.toString()} }, attrs: { disable: true } } };\n`,
+);
+execFileSync(process.execPath, [vitepress, 'build', copies], { stdio: 'inherit' });
+process.stdout.write(`The site is in ${outDir}. To look at it: ${vitepress} preview ${copies}\n`);
+
+function siteName(page: string): string {
+  return page.replace(/README\.md$/, 'index.md');
+}
+
+function withSiteLinks(page: string): string {
+  // Code matches first, so that nothing in it is taken for a link.
+  const codeOrLink = /^```[\s\S]*?^```$|`[^`\n]*`|\[([^\]]*)\]\(([^):#\s]+)(#[^)\s]*)?\)/gm;
+  const relink = (whole: string, text: string, file?: string, anchor = ''): string => {
+    if (file === undefined) return whole;
+    const target = path.posix.join(path.posix.dirname(page), file);
+    if (pages.includes(target)) return `[${text}](${siteName(file)}${anchor})`;
+    if (target.startsWith(images) || !existsSync(path.join(root, target))) return whole;
+    return sourceUrl === undefined ? text : `[${text}](${sourceUrl}/${target}${anchor})`;
+  };
+  return read(page).replace(codeOrLink, relink);
+}
+
+/** The sections of the manual's index, each with the pages that it lists. */
+function sidebar(): object[] {
+  const pagesIn = (folder: string, text: string): string[] =>
+    linksOf(text)
+      .filter((link) => link.endsWith('.md'))
+      .map((link) => path.posix.join(folder, link));
+  const internals = 'docs/internals/README.md';
+  const [, ...sections] = read('docs/README.md').split(/^## /m);
+  return sections.map((section, position) => {
+    const listed = pagesIn('docs', section).flatMap((page) =>
+      page === internals ? pagesIn('docs/internals', read(page)) : page,
+    );
+    const items = [...new Set(listed)].map((page) => ({
+      text: /^# (.*)/m.exec(read(page))?.[1]?.replaceAll('`', ''),
+      link: `/${siteName(page)}`,
+    }));
+    return { text: section.split('\n', 1)[0], collapsed: position > 0, items };
+  });
+}
