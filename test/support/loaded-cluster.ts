@@ -56,6 +56,8 @@ export interface LoadedCluster {
   readonly hotId: number;
   /** The serial numbers of the writes that node c has applied. */
   readonly applied: number[];
+  /** The messages in which followers have forwarded writes. */
+  readonly forwarded: { count: number };
   /** What every sync takes. */
   readonly disk: { syncMs: number };
   on<Result>(id: Id, work: (node: KommanderNode) => Promise<Result>): Promise<Result>;
@@ -118,6 +120,7 @@ export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedC
 
   const isOnDisk = kind === 'disk' || kind === 'map';
   const members = { a: '127.0.0.1:1', b: '127.0.0.1:2', c: '127.0.0.1:3' };
+  const forwarded = { count: 0 };
   let isClosed = false;
   const openings: Promise<unknown>[] = [];
   for (const [seed, nodeId] of ids.entries()) {
@@ -136,6 +139,7 @@ export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedC
           ...transport,
           open: (context) => transport.open(context).finally(listening.resolve),
           send(peer, lane, frame, onSent) {
+            forwarded.count += frame.items.filter((item) => item.kind === 'propose').length;
             const copy = { ...frame, items: [...frame.items] };
             clock.after(0.5, () => isClosed || transport.send(peer, lane, copy, onSent));
             return true;
@@ -214,7 +218,7 @@ export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedC
   await time.run(1_000);
   applied.length = 0;
   const hotId = kind === 'command' ? nodeOf('a').partitionOf('k0', hot) : 1;
-  return { load, time, sites, hotId, applied, disk, on, drive };
+  return { load, time, sites, hotId, applied, forwarded, disk, on, drive };
 }
 
 /** Hands the client's requests to the nodes, without sockets. */

@@ -98,7 +98,6 @@ test('an overloaded partition is split, and its waiting commands follow their ke
     kind: 'command',
     at: 'all',
     costMs: 5,
-    options: { sessionsMax: 400 },
   });
   const offered = new OfferedLoad(cluster);
   await offered.keep({ times: 5, seconds: 3 });
@@ -106,11 +105,12 @@ test('an overloaded partition is split, and its waiting commands follow their ke
     node.splitPartition(cluster.hotId, { timeoutMs: 4_000 }),
   );
   await cluster.drive(splitting);
-  // One by one, they would need more sessions than there are.
   assert.equal(
     (await offered.end()).writes.find(({ error }) => error),
     undefined,
   );
+  // The followers have made 2,000 commands, most of which waited for the split.
+  assert.ok(cluster.forwarded.count < 1_000, `${cluster.forwarded.count} were forwarded apart`);
 });
 
 test('a queue that stays full sheds its writes, and locks no follower out', async (t) => {
