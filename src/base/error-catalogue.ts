@@ -91,7 +91,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   TRANSFER_REFUSED: transient,
   /** The new leader has not taken over yet. See `leaderOf`, or try again. */
   TRANSFER_TIMEOUT: transient,
-  /** The change was not started. An earlier one may be in progress; try again. */
+  /** The change was not started. Another is in progress, or new voters are behind. Try again. */
   MEMBERSHIP_REFUSED: transient,
   /** The change of members is not complete. Call again to continue. */
   MEMBERSHIP_TIMEOUT: transientMayHaveCommitted,
@@ -162,7 +162,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   WAL_CORRUPT: permanent,
   /** Another process has the data directory open. Stop it, or choose another directory. */
   WAL_LOCKED: permanent,
-  /** An incompatible engine or version wrote the data directory. */
+  /** An incompatible engine or version wrote the data directory, or it has files but no log. */
   WAL_VERSION: permanent,
   /**
    * The peer belongs to another cluster. Check the endpoints. All first members need the same

@@ -149,11 +149,11 @@ test("a store is deleted when its replica leaves, returns with it, and may be a 
   const folderOf = (nodeId: string, id = 1) =>
     join(nodes.at(nodeId), `state/partition-${id}.store`);
   await fill(a);
-  await a.splitPartition(1, patient);
   await a.setMembers({ c: 'none' }, { partitions: [1], ...patient });
   await until(() => !existsSync(folderOf('c')));
   await a.setMembers({ c: 'voter' }, { partitions: [1], ...patient });
-  await c.read(1, patient);
+  await a.splitPartition(1, patient);
+  await Promise.all([c.read(1, patient), b.read(2, patient)]);
   await expectKeys(c);
   await Promise.all([b.close(), c.close()]);
   cpSync(folderOf('b', 2), folderOf('c'), { recursive: true });

@@ -73,6 +73,8 @@ export interface MachineUnderTest {
   /** The result of every entry that was applied so far, in order. */
   readonly results: unknown[];
   state(): Promise<unknown>;
+  /** Opens the same machine in an empty directory, if it has `openReplicaStore`. */
+  replaceStore(): Promise<void>;
   /** The hooks of the subject; undefined if it lacks them. */
   readonly reopen: (() => Promise<MachineUnderTest>) | undefined;
   readonly losePower: ((work: () => Promise<void>) => Promise<MachineUnderTest[]>) | undefined;
@@ -145,6 +147,10 @@ export function benchOf<Machine extends StateMachine>(
         results.push(...answer);
       },
       state: () => state(machine),
+      async replaceStore() {
+        await stores.close(machine);
+        await stores.open(machine);
+      },
       reopen: isManaged || subject.reopen !== undefined ? reopen : undefined,
       losePower: subject.losePower && losePower,
     };

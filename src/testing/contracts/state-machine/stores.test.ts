@@ -58,6 +58,11 @@ function counters(habit: string, first: Rows = {}) {
       );
     },
   };
+  if (habit === 'keeps its rows when it is opened again')
+    Object.assign(machine, {
+      openReplicaStore: () => undefined,
+      closeReplicaStore: () => undefined,
+    });
   return { ...machine, disk, rows };
 }
 
@@ -100,6 +105,7 @@ for (const [habit, rule] of Object.entries({
   'snapshots the live store': /concurrentSnapshots/,
   'clears all but the index': /interrupted restore/,
   'forgets its store': /reopened store/,
+  'keeps its rows when it is opened again': /replica returns/,
   'reports text': /never beyond/,
   'reports the next index': /never beyond/,
   'keeps its old index': /that of the restored state/,

@@ -93,6 +93,24 @@ function defineRangeIndexes(rule: StoreRule): void {
 }
 
 function defineReopening(rule: StoreRule): void {
+  rule(
+    'a machine whose replica returns begins anew in an empty directory',
+    async (bench, tested) => {
+      if (tested.machine.openReplicaStore === undefined) return;
+      const entries = bench.entries().slice(0, crashEntriesMax);
+      await tested.apply(entries);
+      await tested.replaceStore();
+      const advice = 'openReplicaStore() must forget all that came from the former store';
+      assert.equal(await indexOf(tested), 0, advice);
+      await tested.apply(entries);
+      assert.deepEqual(
+        await tested.state(),
+        await (await applied(bench, [entries])).state(),
+        advice,
+      );
+    },
+  );
+
   rule('a reopened store has the state of its appliedIndex, and goes on', async (bench, first) => {
     if (first.reopen === undefined) return;
     const entries = bench.entries().slice(0, crashEntriesMax);
