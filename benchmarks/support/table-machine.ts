@@ -10,7 +10,7 @@ import type { CommittedEntry, SnapshotData, StateMachine } from '../../src/index
  * Bytes of an entry's data, at least: the number of the slot, and what comes into it. The rest is
  * ignored.
  */
-export const tableEntryBytes = 64;
+const tableEntryBytes = 64;
 const slotBytes = tableEntryBytes - 4;
 const slotsPerBlock = 1_024;
 const blockBytes = slotBytes * slotsPerBlock;
