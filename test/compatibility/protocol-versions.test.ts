@@ -65,8 +65,28 @@ test('what the recorded session had no occasion for is written with the bytes of
   );
 });
 
+/**
+ * Before it votes, a new node asks its peers to confirm its list of directories, which the recorded
+ * member did not do. Every release answers with its gossip, so that of `a` is played once more.
+ */
+function withConfirmation(): RecordedStep[] {
+  const frames = session
+    .filter((step) => 'frame' in step)
+    .map((step) => {
+      const { frame } = new FrameDecoder().decode(new Uint8Array(Buffer.from(step.frame, 'hex')));
+      return { step, frame };
+    });
+  const vote = frames.find(({ frame }) => frame.items[0]?.kind === 'raft') ?? assert.fail();
+  const gossip = frames
+    .flatMap(({ frame }) => frame.items)
+    .find((item) => item.kind === 'genesis' && item.complete);
+  const answer = { timestamp: vote.frame.timestamp - 1, items: [gossip ?? assert.fail()] };
+  const step = { ...vote.step, frame: encoded(answer), says: shownFrame(answer) };
+  return session.toSpliced(session.indexOf(vote.step), 0, step);
+}
+
 test('a node takes the place of one of version 1, and its peers notice nothing (slow)', async () => {
-  const { end, sent, stats, greetings, observed } = await replaySession(session, 'c');
+  const { end, sent, stats, greetings, observed } = await replaySession(withConfirmation(), 'c');
   assert.deepEqual(end, session.flatMap((step) => ('end' in step ? step.end : []))[0]);
   assert.deepEqual(
     observed.filter(({ name }) => name === 'frame-items-skipped'),

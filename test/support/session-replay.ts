@@ -290,6 +290,10 @@ function covers(said: FrameItem, recorded: FrameItem): boolean {
     if (other.type === 'heartbeat' && other.readRound === undefined) return true;
   }
   // Nodes of that time skip fields that they do not know.
+  if (said.kind === 'raft' && said.message.type === 'requestVote') {
+    const message = { ...said.message, commitIndex: undefined, commitTerm: undefined };
+    return isDeepStrictEqual(shownItems([{ ...said, message }]), shownItems([recorded]));
+  }
   const known =
     said.kind === 'genesis'
       ? {
