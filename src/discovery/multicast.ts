@@ -74,6 +74,8 @@ interface Session {
    * Some interfaces are unused because there are too many, and the warning about it has been given.
    */
   hasSkippedInterfaces: boolean;
+  /** The interfaces could not be listed the last time, and that has been reported. */
+  isListFailing: boolean;
   isClosed: boolean;
 }
 
@@ -136,6 +138,7 @@ export function multicastDiscovery(options: MulticastOptions = {}): MulticastDis
         stamp: 0,
         isReportDue: false,
         hasSkippedInterfaces: false,
+        isListFailing: false,
         isClosed: false,
       };
       await start(session);
@@ -149,20 +152,13 @@ export function multicastDiscovery(options: MulticastOptions = {}): MulticastDis
 }
 
 async function start(session: Session): Promise<void> {
-  const { settings, counters, context } = session;
+  const { settings } = session;
   const sockets = await openMulticastSockets({
     ...settings,
     interfaces: presentInterfaces(session, refuseMissing),
     isExplicit: settings.interfaces !== undefined,
     onDatagram: (bytes, from) => receive(session, bytes, from),
-    onError(where, error) {
-      counters.socketFailureCount += 1;
-      context.observer({
-        level: 'warn',
-        name: 'discovery-socket-failed',
-        fields: { where, error },
-      });
-    },
+    onError: (where, error) => reportFailure(session, where, error),
   });
   if (session.isClosed) {
     await sockets.close();
@@ -186,8 +182,7 @@ async function end(session: Session): Promise<void> {
 function tick(session: Session): void {
   const { clock } = session.context;
   session.timer = clock.setTimer(session.settings.intervalMs, () => {
-    // Interfaces can appear and disappear at any time.
-    session.sockets?.refresh(presentInterfaces(session, () => {}));
+    refreshInterfaces(session);
     announce(session, 'here');
     // After a pause of this process, first handle the announcements that arrived meanwhile.
     clock.defer(() => {
@@ -196,6 +191,22 @@ function tick(session: Session): void {
       tick(session);
     });
   });
+}
+
+/** Interfaces come and go. While the system cannot list them, the present ones stay in use. */
+function refreshInterfaces(session: Session): void {
+  try {
+    session.sockets?.refresh(presentInterfaces(session, () => {}));
+    session.isListFailing = false;
+  } catch (error) {
+    if (!session.isListFailing) reportFailure(session, 'interfaces', error);
+    session.isListFailing = true;
+  }
+}
+
+function reportFailure({ counters, context }: Session, where: string, error: unknown): void {
+  counters.socketFailureCount += 1;
+  context.observer({ level: 'warn', name: 'discovery-socket-failed', fields: { where, error } });
 }
 
 /** The interfaces to use now. Reports once when there are more than can be used. */

@@ -46,6 +46,8 @@ export function loadedCalls(context: ClientCallsContext, options: ClientCallsOpt
           if (!isGone) handle(request, response, other);
         })
         .catch((error: unknown) => {
+          // The next call tries again: the process may only have lacked a free descriptor.
+          loading = undefined;
           reportHandlerError(context.observer, error);
           hangUp(request);
         });

@@ -243,7 +243,8 @@ async function loadKeys(file: string): Promise<LoadedSecrets> {
       return problem(`it cannot be read: ${String(error.code)}`);
     throw error;
   } finally {
-    await handle?.close();
+    // The file was only read, so a failure to close it loses nothing.
+    await handle?.close().catch(() => {});
   }
 }
 

@@ -21,6 +21,7 @@ import { memoryShares } from '../../../base/thresholds.ts';
 import { collectNow, collectSoon, tolerateFullHeap } from '../../../ports/collections.ts';
 import type { MemoryGauge, MemoryNeeds, MemoryReading } from '../../../ports/memory-gauge.ts';
 import {
+  containerBytes,
   fileBackedBytes,
   heapUse,
   ownHeapLimit,
@@ -88,7 +89,12 @@ interface Collection {
 class ProcessGauge implements MemoryGauge {
   readonly _isDefault = true;
   readonly #heapLimitBytes = ownHeapLimit();
-  #system = { limitBytes: 0, fileBackedBytes: 0, readAtMs: Number.NEGATIVE_INFINITY };
+  #rssBytes = 0;
+  #system = {
+    limitBytes: containerBytes(),
+    fileBackedBytes: 0,
+    readAtMs: Number.NEGATIVE_INFINITY,
+  };
   #lastCollection: Collection | undefined;
   /** The most that the heap has held since the last collection, garbage included. */
   #peakBytes = 0;
@@ -149,12 +155,8 @@ class ProcessGauge implements MemoryGauge {
 
   #reading(needs: MemoryNeeds | undefined): MemoryReading {
     const { usedBytes, pagesBytes } = heapUse();
-    const rssBytes = process.memoryUsage.rss();
-    const readAtMs = systemClock.monotonicMs();
-    if (readAtMs - this.#system.readAtMs >= systemPauseMs) {
-      const limitBytes = residentLimit(rssBytes);
-      this.#system = { limitBytes, fileBackedBytes: fileBackedBytes(), readAtMs };
-    }
+    this.#readSystem();
+    const rssBytes = this.#rssBytes;
     this.#peakBytes = Math.max(this.#peakBytes, usedBytes);
     const heapBytes = Math.round(Math.min(usedBytes, this.#liveBytes(usedBytes)));
     return {
@@ -163,6 +165,19 @@ class ProcessGauge implements MemoryGauge {
       residentBytes: Math.max(0, rssBytes - this.#system.fileBackedBytes - pagesBytes) + heapBytes,
       residentLimitBytes: Math.min(this.#system.limitBytes, needs?.residentLimitBytes ?? Infinity),
     };
+  }
+
+  #readSystem(): void {
+    const readAtMs = systemClock.monotonicMs();
+    try {
+      this.#rssBytes = process.memoryUsage.rss();
+      if (readAtMs - this.#system.readAtMs < systemPauseMs) return;
+      const limitBytes = residentLimit(this.#rssBytes);
+      this.#system = { limitBytes, fileBackedBytes: fileBackedBytes(), readAtMs };
+    } catch {
+      // On Linux each figure needs a free descriptor. All keep their last values, because without
+      // one Node.js counts the system's caches as used, and writes would be refused.
+    }
   }
 
   /** An estimate of the heap without garbage, from the last collection. */
