@@ -6,8 +6,17 @@
 import { MalformedBytesError } from '../base/bytes.ts';
 import { KommanderError } from '../base/errors.ts';
 import { isClusterRecovered } from '../base/recovered.ts';
-import type { Frame, FrameItem, NodeId } from '../ports/transport.ts';
-import { followMap, handleGenesis, lookUp, noteFrameTime, sendGossip } from './control/index.ts';
+import type { Caller } from '../ports/directories.ts';
+import type { Frame, FrameItem, GenesisItem, NodeId } from '../ports/transport.ts';
+import {
+  followMap,
+  handleGenesis,
+  isTwinAt,
+  lookUp,
+  noteFrameTime,
+  sendGossip,
+  speaksForMember,
+} from './control/index.ts';
 import type { Layers } from './layers.ts';
 import {
   handleCall,
@@ -18,18 +27,30 @@ import {
 } from './peers/index.ts';
 import { handlePulse, losePeer, receiveForPartition } from './replica/index.ts';
 
-export function receiveFrame(layers: Layers, from: NodeId, frame: Frame): void {
+export function receiveFrame(layers: Layers, from: NodeId, frame: Frame, caller?: Caller): void {
   if (layers.node.state === 'closed' || layers.node.state === 'failed') return;
-  noteFrameTime(layers.control, from, frame);
-  noteHeard(layers.peers, from);
+  const { control } = layers;
+  let isMember = speaksForMember(control, from, caller);
+  if (isMember || !layers.cluster.genesis.isComplete) noteFrame(layers, from, frame);
   for (const item of frame.items) {
     try {
-      receiveItem(layers, from, item);
+      if (item.kind === 'genesis') {
+        handleGenesis(control, from, item, caller);
+        const wasMember = isMember;
+        isMember = speaksForMember(control, from, caller);
+        if (isMember && !wasMember) noteFrame(layers, from, frame);
+        followMap(control);
+      } else if (isMember) receiveItem(layers, from, item);
     } catch (error) {
       handleItemError(layers, from, item, error);
     }
   }
   if (!layers.replicas.turns.isScheduled) layers.peers.outbox.flush();
+}
+
+function noteFrame(layers: Layers, from: NodeId, frame: Frame): void {
+  noteFrameTime(layers.control, from, frame);
+  noteHeard(layers.peers, from);
 }
 
 /**
@@ -47,16 +68,10 @@ function handleItemError(layers: Layers, from: NodeId, item: FrameItem, error: u
   layers.observe({ level: 'warn', name: 'item-refused', fields: { from, kind, error } });
 }
 
-function receiveItem(layers: Layers, from: NodeId, item: FrameItem): void {
-  if (item.kind === 'genesis') {
-    handleGenesis(layers.control, from, item);
-    followMap(layers.control);
-    return;
-  }
-  // Knowing the cluster id is not enough: only members are accepted.
+function receiveItem(layers: Layers, from: NodeId, item: Exclude<FrameItem, GenesisItem>): void {
+  // An earlier item of the frame may have removed the peer, or shown that it has lost its log.
   const peer = layers.peers.table.get(from);
   if (peer === undefined || peer.unknownDirectory !== undefined) return;
-  if (!layers.cluster.genesis.isComplete) return;
   if (item.kind === 'call') void handleCall(layers.peers, from, item);
   else if (item.kind === 'callResponse') handleCallResponse(layers.peers, from, item);
   else if (item.kind === 'pulse') handlePulse(layers.replicas, from, item);
@@ -75,7 +90,14 @@ export function noteRefused(layers: Layers, peer: NodeId, error: KommanderError)
   // share. So `lookUp` fetches the peer's bootstrap record, which tells which cluster was
   // recovered, and stops the node if it is this one.
   if (isClusterRecovered(error) && endpoint !== undefined) lookUp(layers.control, endpoint);
-  if (error.code !== 'NODE_COPIED') return;
+  if (error.code === 'NODE_COPIED') void stopAsCopy(layers, peer, error);
+}
+
+/** An earlier release takes a node of another cluster with the same id for a copy too. */
+async function stopAsCopy(layers: Layers, peer: NodeId, error: KommanderError): Promise<void> {
+  const endpoint = layers.peers.table.get(peer)?.endpoint;
+  if (endpoint !== undefined && (await isTwinAt(layers.control, endpoint))) return;
+  if (layers.node.state === 'closing' || layers.node.state === 'closed') return;
   const { nodeId } = layers.settings;
   const message = `another process with the identity of "${nodeId}" is connected to "${peer}". The data directory was copied, or the node was started twice. This process stops; remove the copy`;
   layers.failNode(

@@ -28,6 +28,7 @@ import {
   answerAsNewcomer,
   connectMembers,
   decodeRequest,
+  directoryChecks,
   encodeAnswer,
   findCluster,
   noteDiscovered,
@@ -141,7 +142,9 @@ async function listen(presence: Presence): Promise<Endpoint> {
     clock: settings.clock,
     observer: settings.logger,
     calls: presence.calls ?? callsOnceJoined(settings, () => presence.calls),
-    receive: (from, _lane, frame) => presence.layers && receiveFrame(presence.layers, from, frame),
+    _directories: directoryChecks(() => presence.layers?.control),
+    receive: (from, _lane, frame, sender) =>
+      presence.layers && receiveFrame(presence.layers, from, frame, sender),
     receiving: (from, lane) =>
       presence.layers && notePartOfFrame(presence.layers.peers, from, lane),
     reachable: (peer, isUp) => presence.layers && noteReachable(presence.layers, peer, isUp),

@@ -8,6 +8,7 @@ import type { LogIndex, PeerMessage, ReplicaId, Term } from '../raft/types.ts';
 import type { NodeCalls } from './calls.ts';
 import type { PeerCertificates } from './certificates.ts';
 import type { Clock, Timestamp } from './clock.ts';
+import type { DirectoryChecks } from './directories.ts';
 import type { Endpoint, NodeId } from './node-id.ts';
 import type { Observer } from './observer.ts';
 import type { PartitionId } from './wal.ts';
@@ -300,8 +301,20 @@ export interface TransportContext {
   readonly observer: Observer;
   /** The node's answers to other programs, for transports that accept such calls. */
   readonly calls: NodeCalls;
-  /** Handles a received frame. Never throws. The buffers of its entries belong to the receiver. */
-  receive(from: NodeId, lane: Lane, frame: Frame): void;
+  /** For the transports of the library alone. */
+  readonly _directories?: DirectoryChecks | undefined;
+  /**
+   * Handles a received frame. Never throws. The buffers of its entries belong to the receiver.
+   *
+   * @param sender the identity of the sending process. With it, the node takes nothing from a new
+   *   process before it knows that it has the member's data directory
+   */
+  receive(
+    from: NodeId,
+    lane: Lane,
+    frame: Frame,
+    sender?: Pick<NodeIdentity, 'nodeId' | 'startId'>,
+  ): void;
   /**
    * A part of a frame has arrived, and the rest has not. A transport that calls this lets a leader
    * tell a slow link from one that loses its entries or snapshots.

@@ -28,6 +28,7 @@ import { type EncodedFrame, FrameEncoder } from './frames/frame-encoder.ts';
 import { cannotListen } from './protocol/errors.ts';
 import {
   copiedNodeError,
+  type Handshake,
   handshakeProblem,
   handshakeWith,
   reportRefusal,
@@ -165,6 +166,7 @@ interface Peer {
 
 interface Connection {
   readonly target: Member;
+  readonly handshake: Handshake;
   readonly queues: Readonly<Record<Lane, SendQueue>>;
   /** A delivery is scheduled. */
   isDue: boolean;
@@ -302,9 +304,17 @@ function connect(member: Member, peer: Peer): void {
     reachableTarget.isAwaited = true;
     return;
   }
-  if (reachableTarget === undefined || isRefused(member, peer, reachableTarget)) return;
+  if (reachableTarget === undefined) return;
+  const handshake = handshakeWith(
+    peer.nodeId,
+    Lane.control,
+    context.identity,
+    context._directories,
+  );
+  const error = admit(reachableTarget, handshake);
+  if (error !== undefined) return refuse(member, peer, reachableTarget, error);
   const queues = { control: emptyQueue(), bulk: emptyQueue(), snapshot: emptyQueue() };
-  peer.connection = { target: reachableTarget, queues, isDue: false };
+  peer.connection = { target: reachableTarget, handshake, queues, isDue: false };
   reportReachable(member, peer, true);
 }
 
@@ -318,17 +328,11 @@ function disconnect(member: Member, peer: Peer): void {
   reportReachable(member, peer, false);
 }
 
-function isRefused(member: Member, peer: Peer, target: Member): boolean {
-  const handshake = handshakeWith(peer.nodeId, Lane.control, member.context.identity);
-  const rival = duplicateProcessOf(member, target);
-  const error =
-    handshakeProblem(target.context.identity, handshake, protocolVersionMax) ??
-    (rival === undefined ? undefined : copiedNodeError(handshake, rival.context.identity));
-  if (error === undefined) return false;
+function refuse(member: Member, peer: Peer, target: Member, error: KommanderError): void {
   const { endpoint } = peer;
   reportRefusal(
     target.context.observer,
-    { direction: 'inbound', peer: handshake.nodeId, endpoint: member.endpoint },
+    { direction: 'inbound', peer: member.context.identity.nodeId, endpoint: member.endpoint },
     error,
   );
   reportRefusal(
@@ -339,17 +343,20 @@ function isRefused(member: Member, peer: Peer, target: Member): boolean {
   member.context.clock.defer(() => {
     if (member.isOpen) member.context.refused(peer.nodeId, error);
   });
-  return true;
 }
 
-/** Another process with the identity of `member` that is connected to `target`. */
-function duplicateProcessOf(member: Member, target: Member): Member | undefined {
-  const { nodeId } = member.context.identity;
-  for (const other of member.network.members.values()) {
-    if (other === member || other.context.identity.nodeId !== nodeId) continue;
-    for (const { connection } of other.peers.values()) {
-      if (connection?.target === target) return other;
-    }
+/** Makes room for a caller at `target`, or returns why it is refused. */
+function admit(target: Member, handshake: Handshake): KommanderError | undefined {
+  const { identity, _directories: checks } = target.context;
+  const problem = handshakeProblem(identity, handshake, protocolVersionMax, checks);
+  if (problem !== undefined) return problem;
+  for (const other of target.network.members.values()) {
+    const peer = other.peers.get(identity.nodeId);
+    if (other.context.identity.nodeId !== handshake.nodeId || peer?.connection?.target !== target)
+      continue;
+    const rival = peer.connection.handshake;
+    if (!checks?.displaces(handshake, rival)) return copiedNodeError(handshake, rival);
+    disconnect(other, peer);
   }
   return undefined;
 }
@@ -441,7 +448,7 @@ function deliver(member: Member, delivery: Delivery, queued: Queued): void {
     network.droppedCount += 1;
     return;
   }
-  connection.target.context.receive(from, lane, frame);
+  connection.target.context.receive(from, lane, frame, connection.handshake);
 }
 
 /** The receiver gets its own buffers, as on a real network. */

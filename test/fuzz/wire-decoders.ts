@@ -302,7 +302,10 @@ export const wireDecoders: readonly Decoder[] = [
       headerLines(handshakeHeaders({ handshake: handshakeWith('node-b', Lane.control, identity) })),
       headerLines(
         handshakeHeaders({
-          handshake: handshakeWith('node-b', Lane.bulk, { ...identity, clusterId: '' }),
+          handshake: {
+            ...handshakeWith('node-b', Lane.bulk, { ...identity, clusterId: '' }),
+            directories: ['2e', 'c0'],
+          },
         }),
       ),
     ],
@@ -387,7 +390,13 @@ export const wireDecoders: readonly Decoder[] = [
     covers: ['transport/rest/handshake-json.ts#decodeHandshake'],
     form: 'json',
     samples: [undefined, 'f'.repeat(32)].map((nonce) =>
-      textSample(encodeHandshake({ ...handshakeWith('node-b', Lane.bulk, identity), nonce })),
+      textSample(
+        encodeHandshake({
+          ...handshakeWith('node-b', Lane.bulk, identity),
+          nonce,
+          directories: ['2e', 'c0'],
+        }),
+      ),
     ),
     decode: decodeHandshake,
     encode: (greeting) => textSample(encodeHandshake(greeting)),

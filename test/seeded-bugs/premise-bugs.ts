@@ -12,6 +12,15 @@ const byMajorities = foundBy('test/node/membership/working-majority.test.ts');
 
 export const premiseBugs: readonly SeededBug[] = [
   {
+    id: 'twin-is-heard',
+    says: 'A node takes frames from whoever has the name of a member and the id of the cluster.',
+    profile: 'twins',
+    seed: 4,
+    places: [
+      { function: 'speaksForMember', change: { returns: 'control.cluster.genesis.isComplete' } },
+    ],
+  },
+  {
     id: 'commit-index-lowered',
     says: 'A busy leader sends its appends with an earlier commit index.',
     profile: 'shortcuts',

@@ -2,6 +2,7 @@
 // what it is told to say, and keeps what it hears, with the time. For votes and answers that real
 // nodes give only by rare accidents.
 
+import { directoryChecks } from '../../src/node/control/gossip/directories.ts';
 import type { FrameItem, NodeId, Transport } from '../../src/ports/transport.ts';
 import type { PeerMessage, ReplicaId } from '../../src/raft/types.ts';
 import { fakeCalls } from '../../src/testing/contracts/transport/fake-calls.ts';
@@ -35,6 +36,7 @@ export async function fakeMember(cluster: NodeCluster, nodeId: NodeId): Promise<
     clock: cluster.time,
     observer: () => {},
     calls: fakeCalls(),
+    _directories: directoryChecks(() => seat.layers?.control),
     receive(peer, _lane, frame) {
       for (const item of frame.items) {
         // It agrees with what a restarted node knows of the members.

@@ -1,6 +1,7 @@
 // A transport in place of a closed node that says what no node says: how tests break a rule of
 // a core.
 
+import { directoryChecks } from '../../src/node/control/gossip/directories.ts';
 import type { NodeId } from '../../src/ports/transport.ts';
 import type { PartitionId } from '../../src/ports/wal.ts';
 import type { AppendEntries } from '../../src/raft/types.ts';
@@ -23,6 +24,7 @@ export async function impostorOf(cluster: NodeCluster, nodeId: NodeId): Promise<
     clock: cluster.time,
     observer: () => {},
     calls: fakeCalls(),
+    _directories: directoryChecks(() => cluster.seat(nodeId).layers?.control),
     receive: () => {},
     reachable: () => {},
     refused: () => {},

@@ -35,6 +35,7 @@ export interface NodeClusterOptions {
   readonly seed?: number;
   readonly partitions?: number;
   readonly network?: MemoryNetwork;
+  readonly time?: VirtualClock;
   /** Settings of every node. */
   readonly settings?: Partial<NodeOptions>;
   /**
@@ -126,8 +127,7 @@ export function nodeCluster(options: NodeClusterOptions = {}): NodeCluster {
   const members: Record<NodeId, Endpoint> = {};
   const endpointOf = (nodeId: NodeId): Endpoint => `127.0.0.1:${nodeIds.indexOf(nodeId) + 1}`;
   for (const nodeId of nodeIds.slice(0, options.firstMembers)) members[nodeId] = endpointOf(nodeId);
-  const time = virtualClock();
-  const { network = memoryNetwork() } = options;
+  const { time = virtualClock(), network = memoryNetwork() } = options;
   const seats = new Map<NodeId, Seat>();
   let lives = 0;
   for (const nodeId of nodeIds) {

@@ -1,11 +1,12 @@
 // Tracks the inbound connections of peers, one per peer and lane (traffic class: control, bulk or
 // snapshot). A newer connection of the same process replaces the older one, which may still deliver
 // what is in flight. When a second process connects with the identity of a connected one, the older
-// one is pinged: if it answers, the new one is refused.
+// one is pinged: if it answers, the new one is refused. But a stranger gives way to the member.
 
 import { assert } from '../../base/assert.ts';
 import type { KommanderError } from '../../base/errors.ts';
 import type { Clock, Timer } from '../../ports/clock.ts';
+import type { DirectoryChecks } from '../../ports/directories.ts';
 import { Lane, type NodeId } from '../../ports/transport.ts';
 import { setDeadline } from '../protocol/deadline.ts';
 import { copiedNodeError, type Handshake } from '../protocol/handshake.ts';
@@ -37,6 +38,7 @@ export interface InboundLane {
 /** The inbound lanes of one node. */
 export class InboundLanes {
   readonly #clock: Clock;
+  readonly #checks: DirectoryChecks | undefined;
   readonly #lanes: Map<string, InboundLane> = new Map();
   /**
    * Lanes replaced by a newer one of the same process, at most one each. Invariant: the newer one
@@ -46,8 +48,9 @@ export class InboundLanes {
   /** Lanes whose process is being checked, and who waits for the result. */
   readonly #challenges: Map<InboundLane, Challenge> = new Map();
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, checks?: DirectoryChecks) {
     this.#clock = clock;
+    this.#checks = checks;
   }
 
   /**
@@ -59,7 +62,8 @@ export class InboundLanes {
     const rival = this.#conflictingLane(handshake);
     if (rival === undefined) return decide(undefined);
     this.#challenge(rival, (isAlive) => {
-      if (isAlive) return decide(copiedNodeError(handshake, rival.handshake));
+      if (isAlive && !this.#checks?.displaces(handshake, rival.handshake))
+        return decide(copiedNodeError(handshake, rival.handshake));
       const { nodeId, startId } = rival.handshake;
       this.endWhere(
         (lane) => lane.handshake.nodeId === nodeId && lane.handshake.startId === startId,

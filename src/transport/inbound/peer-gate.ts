@@ -48,7 +48,7 @@ export class PeerGate {
     this.node = node;
     this.#options = options;
     this.socketOffer = options.socketOffer;
-    const lanes = new InboundLanes(node.context.clock);
+    const lanes = new InboundLanes(node.context.clock, node.context._directories);
     this.lanes = lanes;
     // When a secret is removed, peers that authenticated with it have to use another one.
     node.security.secrets?.onChange(() => lanes.endWhere(({ secret }) => this.isRemoved(secret)));
@@ -78,7 +78,12 @@ export class PeerGate {
     const socket = tlsSocketOf(link.socket);
     const error =
       (socket && security.tls?.peerProblem(socket, handshake.nodeId)) ??
-      handshakeProblem(context.identity, handshake, settings.protocolVersionMax);
+      handshakeProblem(
+        context.identity,
+        handshake,
+        settings.protocolVersionMax,
+        context._directories,
+      );
     if (error !== undefined) return decide(error);
     if (this.lanes.count >= lanesPerSession * settings.inboundSessionsMax) {
       const message = `${this.lanes.count} streams of peers are open: raise inboundSessionsMax`;
@@ -129,8 +134,9 @@ export class PeerGate {
   }
 
   /** Passes a peer's frame on to the node. */
-  deliver({ nodeId: peer, lane }: Handshake, decoded: DecodedFrame, byteLength: number): void {
+  deliver(handshake: Handshake, decoded: DecodedFrame, byteLength: number): void {
     if (this.#isClosed) return;
+    const { nodeId: peer, lane } = handshake;
     const { context, counters, refusals } = this.node;
     const { frame, skippedCount, firstProblem } = decoded;
     counters.framesReceived += 1;
@@ -145,7 +151,7 @@ export class PeerGate {
         }),
       );
     }
-    context.receive(peer, lane, frame);
+    context.receive(peer, lane, frame, handshake);
   }
 
   /** Notes that part of a frame has arrived: the link may be slow, but it is alive. */

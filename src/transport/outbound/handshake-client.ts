@@ -29,7 +29,10 @@ export class HandshakeClient {
 
   constructor({ context, security, settings }: NetworkNode, { peer, lane }: LaneTarget) {
     const versionMax = settings.protocolVersionMax;
-    this.handshake = { ...handshakeWith(peer, lane, context.identity), versionMax };
+    this.handshake = {
+      ...handshakeWith(peer, lane, context.identity, context._directories),
+      versionMax,
+    };
     [this.#secret] = security.secrets?.current() ?? [];
     this.nonce = this.#secret && drawProofNonce();
   }

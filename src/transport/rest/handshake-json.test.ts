@@ -28,14 +28,17 @@ const handshake: RestHandshake = {
 };
 
 test('a handshake arrives as it was sent, with and without a nonce', () => {
-  for (const sent of [handshake, { ...handshake, clusterId: '', nonce: undefined }])
+  for (const sent of [
+    handshake,
+    { ...handshake, clusterId: '', nonce: undefined, directories: ['2e', 'c0'] },
+  ])
     assert.deepEqual(decodeHandshake(bytesOf(encodeHandshake(sent))), sent);
 });
 
 test('a handshake with a missing or invalid field is refused', () => {
   const changes: readonly object[] = [
     ...Object.keys(handshake)
-      .filter((name) => name !== 'nonce')
+      .filter((name) => name !== 'nonce' && name !== 'directories')
       .map((name) => ({ [name]: undefined })),
     { clusterId: 'x'.repeat(257) },
     { nodeId: 'x'.repeat(65) },
@@ -44,6 +47,8 @@ test('a handshake with a missing or invalid field is refused', () => {
     { startId: 'a\n' },
     { lane: 'toString' },
     { versionMax: -1 },
+    { directories: '' },
+    { directories: `${'2e,'.repeat(16)}2e` },
     { nonce: 'f' },
     { nonce: null },
   ];

@@ -6,7 +6,11 @@
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { type ErrorDetails, isErrorDetails } from '../../base/errors.ts';
 import { Lane } from '../../ports/transport.ts';
-import type { AcceptedHandshake, Handshake } from '../protocol/handshake.ts';
+import {
+  type AcceptedHandshake,
+  directoriesPattern,
+  type Handshake,
+} from '../protocol/handshake.ts';
 import {
   choice,
   type FieldCodecs,
@@ -34,11 +38,18 @@ const nodeId = text(64);
 
 const nonce = matching(/^[0-9a-f]{32}$/, '32 hex digits');
 
+const directoriesText = matching(directoriesPattern, 'up to 16 nonces, separated by commas', 2_048);
+const directories: JsonCodec<readonly string[]> = {
+  write: (nonces) => nonces.join(),
+  read: (json, name) => directoriesText.read(json, name).split(','),
+};
+
 const handshakeCodec = record<RestHandshake>({
   clusterId,
   nodeId,
   incarnation: number,
   startId: matching(/^[A-Za-z0-9]{1,64}$/, '1 to 64 characters of A-Z a-z 0-9'),
+  directories: optional(directories),
   peerId: nodeId,
   lane: choice(Lane),
   versionMin: number,
@@ -120,8 +131,8 @@ function detailsOf(json: unknown, name: string): ErrorDetails {
   throw new MalformedBytesError(`${name} must be a flat object`);
 }
 
-function matching(pattern: RegExp, wanted: string): JsonCodec<string> {
-  const codec = text(64);
+function matching(pattern: RegExp, wanted: string, charsMax = 64): JsonCodec<string> {
+  const codec = text(charsMax);
   return {
     write: (value) => codec.write(value),
     read(json, name) {

@@ -19,7 +19,7 @@ import {
   StreamEventSchema,
 } from '../generated/kommander/v1/raft_pb.ts';
 import { malformed } from '../protocol/errors.ts';
-import type { Handshake } from '../protocol/handshake.ts';
+import { directoriesPattern, type Handshake } from '../protocol/handshake.ts';
 import { missingNonceError, type ProvenHandshake } from '../security/challenge.ts';
 import {
   acceptedAnswer,
@@ -237,6 +237,7 @@ export function handshakeHeaders({
     'kommander-node-id': handshake.nodeId,
     'kommander-incarnation': String(handshake.incarnation),
     'kommander-start-id': handshake.startId,
+    ...(handshake.directories && { 'kommander-directories': handshake.directories.join() }),
     'kommander-peer-id': handshake.peerId,
     'kommander-lane': handshake.lane,
     'kommander-protocol-min': String(handshake.versionMin),
@@ -257,6 +258,7 @@ export function readHandshake(headers: IncomingHttpHeaders): Handshake {
     nodeId: headerText(headers, 'node-id'),
     incarnation: headerNumber(headers, 'incarnation'),
     startId: readStartId(headers),
+    directories: readDirectories(headers),
     peerId: headerText(headers, 'peer-id'),
     lane,
     versionMin: headerNumber(headers, 'protocol-min'),
@@ -296,6 +298,13 @@ function readStartId(headers: IncomingHttpHeaders): string {
   const text = headerText(headers, 'start-id');
   if (!/^[A-Za-z0-9]+$/.test(text)) throw badHandshake('start-id');
   return text;
+}
+
+function readDirectories(headers: IncomingHttpHeaders): string[] | undefined {
+  const text = headers['kommander-directories'];
+  if (text === undefined) return undefined;
+  if (typeof text !== 'string' || !directoriesPattern.test(text)) throw badHandshake('directories');
+  return text.split(',');
 }
 
 function headerText(headers: IncomingHttpHeaders, name: string, charsMax = 64): string {

@@ -13,9 +13,16 @@ import type { Endpoint } from '../../../ports/transport.ts';
 import { Role } from '../../../raft/types.ts';
 import { connectedPeers, noteEndpoint } from '../../peers/index.ts';
 import { hearsLeader, partitionOf } from '../../replica/index.ts';
-import { clusterIdOf, hasReplaced, isFoundedTogether } from '../../shared/index.ts';
+import {
+  clusterIdOf,
+  hasReplaced,
+  isFoundedTogether,
+  isTwin,
+  noncesOf,
+} from '../../shared/index.ts';
 import type { Control } from '../state/context.ts';
 import { askNode, type Heard, type MemberAnswer } from './direct-requests.ts';
+import { reportTwin } from './directories.ts';
 import { ownEndpoint } from './endpoints.ts';
 import { hearRoster } from './roster.ts';
 
@@ -121,6 +128,19 @@ export function lookUp(
     });
 }
 
+/**
+ * Whether the node at an endpoint belongs to another cluster with the same id. Without an answer,
+ * that is assumed only if such a cluster was met before. Never rejects.
+ */
+export async function isTwinAt(control: Control, endpoint: Endpoint): Promise<boolean> {
+  const request = { kind: 'lookup', endpoint: undefined } as const;
+  const answer = await askNode(control.peers.transport, endpoint, request);
+  if (isKommanderError(answer)) return control.gossip.hasMetTwin;
+  if (!isFormed(answer) || !isTwin(control.cluster, noncesOf(answer))) return false;
+  reportTwin(control, answer.nodeId);
+  return true;
+}
+
 function isFormed(answer: Heard): answer is Heard<MemberAnswer> {
   return answer.kind === 'member' && answer.genesis.isComplete;
 }
@@ -129,7 +149,7 @@ function noteAnswer(control: Control, answer: Heard<MemberAnswer>): void {
   const { nodeId, genesis, roster } = answer;
   const admission = genesis.admissions.get(nodeId);
   if (admission === undefined) return;
-  if (!hearRoster(control, { nodeId, ...admission }, roster)) return;
+  if (!hearRoster(control, { nodeId, ...admission }, roster, noncesOf(answer))) return;
   const isMissing = control.peers.table.get(nodeId)?.isConnected === false;
   if (isMissing && control.peers.replicaIds.get(nodeId) === admission.replicaId)
     noteEndpoint(control.peers, nodeId, answer.endpoints.get(nodeId) ?? answer.askedAt);

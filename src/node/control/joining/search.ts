@@ -68,7 +68,10 @@ export async function lookUpAll(
       clusterHash === undefined ? callers.has(answer.askedAt) : clusterHash === intendedCluster;
     if (!isTrusted && !leads.has(answer.askedAt)) continue;
     if (answer.nodeId === newcomer.settings.nodeId) throw idTaken(answer);
-    others.set(`${answer.nodeId} ${clusterHash}`, answer);
+    // Two clusters can have the same hash and the same names, but never the same directories.
+    const admission =
+      answer.kind === 'member' ? answer.genesis.admissions.get(answer.nodeId) : undefined;
+    others.set(`${answer.nodeId} ${clusterHash} ${admission?.nonce}`, answer);
     for (const hint of answer.endpoints.values()) noteHint(learned, hint);
   }
   newcomer.respondents = new Map([...others.values()].map((each) => [each.nodeId, each.askedAt]));

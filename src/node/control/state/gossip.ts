@@ -23,8 +23,8 @@ export interface Gossip {
    * for an election timeout, so that it learns of its removal.
    */
   readonly removedAtTicks: Map<NodeId, number>;
-  /** Whether the roster of another cluster was logged. */
-  hasRefusedMembership: boolean;
+  /** Whether this node has met one of another cluster with the same id. */
+  hasMetTwin: boolean;
   /** How many endpoints were asked for the roster since the start. */
   lookupCount: number;
 }
@@ -38,7 +38,7 @@ export function newGossip(endpoint: Endpoint, ownStart: MemberStart): Gossip {
     toldSyncedAt: 0,
     askedRoster: { version: 0, untilTick: 0 },
     removedAtTicks: new Map(),
-    hasRefusedMembership: false,
+    hasMetTwin: false,
     lookupCount: 0,
   };
 }

@@ -156,6 +156,16 @@ export function noncesOf({ genesis, roster }: KnownCluster): string[] {
 }
 
 /**
+ * Whether a node with the same cluster id, which knows these directories, belongs to another
+ * cluster. A record of a later version than 0 contains nonces, which make the id unique.
+ */
+export function isTwin(cluster: KnownCluster, nonces: readonly string[]): boolean {
+  if (!cluster.genesis.isComplete || cluster.genesis.record.version > 0) return false;
+  const known = new Set(noncesOf(cluster));
+  return !nonces.some((nonce) => known.has(nonce));
+}
+
+/**
  * The origin of a cluster that replaces `old` after the loss of a quorum. It also replaces the
  * clusters that `old` had replaced. Layout, separated by spaces: `recovery`, the old cluster's id,
  * `contentHash`, then the nonces of all replaced directories.

@@ -164,6 +164,7 @@ const clusterStates = {
   writeForwarded: 'a follower passed a write on to the leader',
   writeHeld: 'a write waited for room in an overloaded partition',
   writeShed: 'an overloaded partition refused writes',
+  twinReached: 'an address led to another cluster with the same id',
   readByFollower: 'a follower served a linearizable read',
   leaderForgotten: 'a follower was told to forget its leader',
   clockJumped: 'a wall clock jumped',

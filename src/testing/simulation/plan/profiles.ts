@@ -50,6 +50,8 @@ export interface FaultProfile {
   readonly hasRegions?: boolean;
   /** Callers that do not wait for their answers overload a partition from time to time. */
   readonly hasSpikes?: boolean;
+  /** Addresses sometimes lead to a second cluster with the same list of members. */
+  readonly hasTwin?: boolean;
   /** The keys are divided between two named machines. Needs faults that change partitions. */
   readonly hasNames?: boolean;
   /**
@@ -152,6 +154,7 @@ export type ProfileName =
   | 'leases'
   | 'regions'
   | 'spikes'
+  | 'twins'
   | 'long'
   | 'calm';
 
@@ -544,6 +547,8 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
     hasSpikes: true,
     promises: ['writeHeld', 'writeShed', 'splitDone'],
   }),
+  /** The common faults, beside a second cluster with the same id. */
+  twins: profile({ weights: commonWeights, hasTwin: true, promises: ['twinReached'] }),
   /** All faults except older images and changes of the nodes or partitions. */
   long: profile({
     weights: { ...commonWeights, ...timedFaultWeights },

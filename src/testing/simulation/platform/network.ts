@@ -26,6 +26,7 @@ import { payloadBytesOf } from '../../../raft/types.ts';
 import { FrameDecoder } from '../../../transport/frames/frame-decoder.ts';
 import { type EncodedFrame, FrameEncoder } from '../../../transport/frames/frame-encoder.ts';
 import {
+  type Handshake,
   handshakeProblem,
   handshakeWith,
   isPostponed,
@@ -84,6 +85,11 @@ export interface SimulatedNetwork {
   onProcessEnd(nodeId: NodeId, kind: 'kill' | 'power'): void;
   /** Everything works from now on, and all links are of this quality. */
   heal(quality: LinkQuality): void;
+  /**
+   * The network of a second cluster with the same endpoints.
+   * @param isCrossed draws whether an attempt to reach an endpoint gets to the other cluster
+   */
+  addTwin(isCrossed: () => boolean): SimulatedNetwork;
 }
 
 export interface NetworkOptions {
@@ -103,6 +109,7 @@ interface Network extends NetworkOptions {
   readonly links: Map<string, NetworkLink>;
   /** The quality of links that were not given one of their own. */
   quality: LinkQuality;
+  twin?: { readonly network: Network; readonly isCrossed: () => boolean };
 }
 
 interface NetworkLink {
@@ -123,6 +130,8 @@ interface Port {
   readonly encoder: FrameEncoder;
   readonly decoder: FrameDecoder;
   isOpen: boolean;
+  /** Its gossip has said that its cluster has formed. */
+  hasFormed?: boolean;
 }
 
 interface Peer {
@@ -135,6 +144,7 @@ interface Peer {
 interface Connection {
   readonly from: Port;
   readonly to: Port;
+  readonly handshake: Handshake;
   /** When the last frame of each lane is due. */
   readonly dueMs: Record<Lane, number>;
   bytesOnTheWay: number;
@@ -153,13 +163,21 @@ const frameBytesMax = 4_456_448;
 const perTenThousand = 10_000;
 
 export function simulatedNetwork(options: NetworkOptions): SimulatedNetwork {
-  const network: Network = {
-    ...options,
-    ports: new Map(),
-    links: new Map(),
-    quality: healthyLink,
-  };
+  return controlsOf(newNetwork(options));
+}
+
+function newNetwork(options: NetworkOptions): Network {
+  return { ...options, ports: new Map(), links: new Map(), quality: healthyLink };
+}
+
+function controlsOf(network: Network): SimulatedNetwork {
   return {
+    addTwin(isCrossed) {
+      const other = newNetwork({ ...network, onSend: () => {}, onArrive: undefined });
+      network.twin = { network: other, isCrossed };
+      other.twin = { network, isCrossed };
+      return controlsOf(other);
+    },
     transport: (nodeId, clock) => transportOf(network, nodeId, clock),
     setLink(from, to, state) {
       linkOf(network, from, to).state = state;
@@ -245,6 +263,7 @@ function transportOf(network: Network, nodeId: NodeId, clock: ProcessClock): Tra
     send(peerId, lane, frame) {
       if (port?.isOpen !== true) return false;
       network.onSend(nodeId, peerId, frame);
+      port.hasFormed ||= frame.items.some((item) => item.kind === 'genesis' && item.complete);
       const connection = port.peers.get(peerId)?.connection;
       if (connection === undefined || connection.bytesOnTheWay > outboxBytesMax) return false;
       if (!passesLaneFault(network, connection, lane, frame)) return true;
@@ -267,6 +286,15 @@ function portAt({ ports }: Network, endpoint: Endpoint): Port | undefined {
   return [...ports.values()].find(({ context }) => context.listen === endpoint);
 }
 
+/** An empty node cannot tell its cluster from a twin, so only formed ones meet. */
+function reachedPort(network: Network, from: Port, endpoint: Endpoint): Port | undefined {
+  const { twin } = network;
+  const stranger = twin && from.hasFormed ? portAt(twin.network, endpoint) : undefined;
+  if (!stranger?.hasFormed || !twin?.isCrossed()) return portAt(network, endpoint);
+  network.coverage.twinReached += 1;
+  return stranger;
+}
+
 /** The request and its answer may each be lost, or arrive after the caller has given up. */
 function ask(
   network: Network,
@@ -275,7 +303,7 @@ function ask(
   request: Uint8Array,
 ): Promise<NodeAnswer> {
   return new Promise((resolve, reject) => {
-    const target = port.isOpen ? portAt(network, endpoint) : undefined;
+    const target = port.isOpen ? reachedPort(network, port, endpoint) : undefined;
     const isReset =
       target === undefined || linkOf(network, port.nodeId, target.nodeId).state === 'cut';
     const deadline = port.clock.setTimer(isReset ? 1 : askTimeoutMs, () => {
@@ -331,13 +359,15 @@ function connectSoon(network: Network, port: Port, peer: Peer): void {
   port.clock.setTimer(delayMs, () => {
     if (!port.isOpen || peer.connection !== undefined || port.peers.get(peer.nodeId) !== peer)
       return;
-    const target = portAt(network, peer.endpoint);
+    const target = reachedPort(network, port, peer.endpoint);
+    const { identity, _directories } = port.context;
+    const handshake = handshakeWith(peer.nodeId, Lane.control, identity, _directories);
     const isOpen =
       target !== undefined &&
       !target.clock.isPaused &&
       linkOf(network, port.nodeId, peer.nodeId).state === 'up' &&
       linkOf(network, peer.nodeId, port.nodeId).state === 'up';
-    if (!isOpen || isRefused(port, peer, target)) {
+    if (!isOpen || isRefused(port, peer, target, handshake)) {
       peer.failures += 1;
       connectSoon(network, port, peer);
       return;
@@ -346,17 +376,25 @@ function connectSoon(network: Network, port: Port, peer: Peer): void {
     peer.connection = {
       from: port,
       to: target,
+      handshake,
       dueMs: { control: 0, bulk: 0, snapshot: 0 },
       bytesOnTheWay: 0,
       isBroken: false,
     };
+    // The address does not stay with the other cluster.
+    if (network.ports.get(peer.nodeId) !== target)
+      breakLater(network, peer.connection, random.unit() * keepAliveMs);
     port.context.reachable(peer.nodeId, true);
   });
 }
 
-function isRefused(port: Port, peer: Peer, target: Port): boolean {
-  const greeting = handshakeWith(peer.nodeId, Lane.control, port.context.identity);
-  const error = handshakeProblem(target.context.identity, greeting, protocolVersionMax);
+function isRefused(port: Port, peer: Peer, { context }: Port, handshake: Handshake): boolean {
+  const error = handshakeProblem(
+    context.identity,
+    handshake,
+    protocolVersionMax,
+    context._directories,
+  );
   if (error === undefined) return false;
   if (isPostponed(error.code)) return true;
   const { endpoint } = peer;
@@ -504,7 +542,7 @@ function deliver(
     if (from.clock.isDead) network.coverage.messageFromThePast += 1;
     if (isCopy) network.coverage.messageDuplicated += 1;
     network.onArrive?.(from.nodeId, to.nodeId, lane, deliveredFrame);
-    to.context.receive(from.nodeId, lane, deliveredFrame);
+    to.context.receive(from.nodeId, lane, deliveredFrame, connection.handshake);
   });
 }
 

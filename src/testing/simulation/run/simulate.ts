@@ -39,6 +39,7 @@ import { streamAtFaultPoints } from '../clients/streams.ts';
 import { injectFault, powerLossBehindSplit } from '../faults/faults.ts';
 import { splitFounders } from '../faults/fleet-changes.ts';
 import { runOperator } from '../faults/fleet-operator.ts';
+import { startTwin } from '../faults/twin.ts';
 import { type Coverage, newCoverage } from '../plan/coverage.ts';
 import {
   type AnySimulationOptions,
@@ -241,6 +242,7 @@ async function runFaultPhase(
       if (!world.isFinished) injectFault(world, fault);
     });
   }
+  if (settings.profile.hasTwin) startTwin(world);
   world.activeModel?.start();
   // Makes the nodes compare their replicas now and then.
   keepVerifying(world);
