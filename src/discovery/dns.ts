@@ -5,6 +5,12 @@ import { Resolver } from 'node:dns/promises';
 import { formatEndpoint } from '../base/endpoint.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { DiscoveredNode, Discovery } from '../ports/discovery.ts';
+import {
+  machineSearchRules,
+  type SearchRules,
+  searchedNames,
+  withoutClosingDot,
+} from '../ports/search-names.ts';
 import { type Ask, newLookups } from './dns/lookups.ts';
 import {
   checkedDnsOptions,
@@ -12,12 +18,6 @@ import {
   type DnsSettings,
   servicePrefix,
 } from './dns/options.ts';
-import {
-  machineSearchRules,
-  type SearchRules,
-  searchedNames,
-  withoutClosingDot,
-} from './dns/search-names.ts';
 import { type Registry, registryDiscovery } from './registry/registry.ts';
 
 export type { DnsDiscoveryOptions };

@@ -5,7 +5,7 @@ import { endpointProblem } from '../../base/endpoint.ts';
 import { invalidOption } from '../../base/errors.ts';
 import { type OptionTable, settingsOf, type WithDefaults } from '../../base/option-table.ts';
 import { messageOf } from '../../base/thrown.ts';
-import { withoutClosingDot } from './search-names.ts';
+import { withoutClosingDot } from '../../ports/search-names.ts';
 
 /** Which name `dnsDiscovery` looks up, where, and how often. */
 export interface DnsDiscoveryOptions {

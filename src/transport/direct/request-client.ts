@@ -68,9 +68,7 @@ interface AskingNode extends Pick<NetworkNode, 'settings' | 'security' | 'sessio
 export class DirectClient {
   readonly #node: AskingNode;
   readonly #requests: PendingRequests;
-  /**
-   * Kept between requests, so that a name has one lookup at a time and its addresses take turns.
-   */
+  /** Kept between requests, so that the addresses of a name take turns. */
   readonly #addresses: Map<Endpoint, PeerAddresses> = new Map();
 
   constructor(node: AskingNode) {

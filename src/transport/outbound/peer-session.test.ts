@@ -33,6 +33,7 @@ test('a session ends when its secret is removed, also while it finishes', async 
   let change = (): void => assert.fail('nobody listens');
   const node = {
     settings: checkedOptions({ seed: 1 }),
+    context: { clock: systemClock },
     sessions,
     security: {
       secrets: {
@@ -74,6 +75,7 @@ test('when all addresses of a name fail, the reason names each failure', async (
   t.after(() => sessions.close());
   const node = {
     settings: checkedOptions({ seed: 1 }),
+    context: { clock: systemClock },
     sessions,
     security: {},
   } as unknown as NetworkNode;
@@ -83,7 +85,7 @@ test('when all addresses of a name fail, the reason names each failure', async (
   ];
   const lookup: LookupFunction = (_name, _options, found) => setImmediate(found, null, both);
   const endpoint = `localhost:${(await freePorts(1))[0]}`;
-  const target = { peer: 'b', endpoint, addresses: { lookup } as PeerAddresses };
+  const target = { peer: 'b', endpoint, addresses: { lookupWith: (_) => lookup } as PeerAddresses };
   const reason = await new Promise<string>((onLost) => {
     openPeerSession(node, target, { onConnected() {}, onRefused() {}, onGoAway() {}, onLost });
   });

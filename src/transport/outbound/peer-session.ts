@@ -12,6 +12,7 @@ import {
   widenFlowControl,
 } from '../shared/network-node.ts';
 import {
+  type CallingNode,
   certificateProblem,
   destroyWhenSecretRemoved,
   openPeerSocket,
@@ -31,7 +32,7 @@ export interface SessionEvents {
 
 /** Opens a session; no callback is called before this has returned. */
 export function openPeerSession(
-  node: Pick<NetworkNode, 'settings' | 'security' | 'sessions'>,
+  node: CallingNode & Pick<NetworkNode, 'sessions'>,
   target: SocketTarget,
   events: SessionEvents,
 ): ClientHttp2Session {

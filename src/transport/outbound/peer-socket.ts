@@ -13,6 +13,11 @@ import type { Link } from '../shared/link.ts';
 import type { NetworkNode } from '../shared/network-node.ts';
 import type { LaneTarget } from './peer-lane.ts';
 
+/** What a node needs to open a socket. */
+export interface CallingNode extends Pick<NetworkNode, 'settings' | 'security'> {
+  readonly context: Pick<NetworkNode['context'], 'clock'>;
+}
+
 /** Where a connection goes. */
 export interface SocketTarget extends Pick<LaneTarget, 'endpoint' | 'addresses'> {
   /**
@@ -24,7 +29,7 @@ export interface SocketTarget extends Pick<LaneTarget, 'endpoint' | 'addresses'>
 
 /**
  * The part of `connectTimeoutMs` after which the next address is tried. So one attempt reaches four
- * addresses, and the next attempt begins with another address.
+ * addresses, and the next attempt begins with another address. A lookup gets as long.
  */
 const addressTimeoutFraction = 1 / 4;
 
@@ -34,17 +39,18 @@ const addressTimeoutFraction = 1 / 4;
  * @param protocol the ALPN protocol of the TLS handshake
  */
 export function openPeerSocket(
-  { settings, security: { tls } }: Pick<NetworkNode, 'settings' | 'security'>,
+  { settings, security: { tls }, context: { clock } }: CallingNode,
   { peer, endpoint, addresses }: SocketTarget,
   protocol: 'h2' | 'http/1.1',
 ): Socket {
   const { host, port } = parseEndpoint(endpoint, { option: 'endpoint' });
+  const waitMs = Math.ceil(settings.connectTimeoutMs * addressTimeoutFraction);
   const where = {
     host,
     port,
-    lookup: addresses.lookup,
+    lookup: addresses.lookupWith({ clock, waitMs }),
     autoSelectFamily: true,
-    autoSelectFamilyAttemptTimeout: Math.ceil(settings.connectTimeoutMs * addressTimeoutFraction),
+    autoSelectFamilyAttemptTimeout: waitMs,
   };
   if (tls === undefined) return connectTcp({ ...where, noDelay: true });
   // For proxies that choose the node by the name in the TLS handshake.

@@ -2,7 +2,7 @@
 // does. The DNS functions of Node.js do not.
 
 import { readFile } from 'node:fs/promises';
-import { errorCodeOf } from '../../base/thrown.ts';
+import { errorCodeOf } from '../base/thrown.ts';
 
 /** The rules of `resolv.conf` for short names. */
 export interface SearchRules {
