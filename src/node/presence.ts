@@ -36,7 +36,7 @@ import {
 } from './control/index.ts';
 import { noteReachable, noteRefused, receiveFrame } from './inbox.ts';
 import type { Layers } from './layers.ts';
-import { notePartOfFrame } from './peers/index.ts';
+import { noteBound, notePartOfFrame } from './peers/index.ts';
 import type { FirstMembers, NodeSettings } from './shared/index.ts';
 import { clusterIdOf, describeFormation, recoveredFrom } from './shared/index.ts';
 
@@ -151,6 +151,7 @@ async function listen(presence: Presence): Promise<Endpoint> {
     refused: (peer, error) => presence.layers && noteRefused(presence.layers, peer, error),
     answer: async (from, bytes) => encodeAnswer(await answer(presence, from, requestIn(bytes))),
   });
+  if (presence.layers !== undefined) noteBound(presence.layers.peers, endpoint);
   return settings.advertise ?? endpoint;
 }
 

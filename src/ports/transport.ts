@@ -393,6 +393,8 @@ export interface Transport {
   readonly _reconnectMs?: number | undefined;
   /** For the transports of the library alone. */
   _certificates?(): PeerCertificates | undefined;
+  /** For the transports of the library alone: further endpoints of this node's host and port. */
+  _aliases?(): readonly Endpoint[];
   /** Idempotent. Frames that are still queued may be lost. */
   close(): Promise<void>;
 }

@@ -260,6 +260,7 @@ export const hostDecoders: readonly Decoder[] = [
       encodeAnswer({
         about: { release: '0.1.0', generation: 5, wallMs: 1 },
         kind: 'newcomer',
+        aliases: ['[fd00::1]:8101'],
         keyRouting: 'prefix',
         endpoints,
         acceptor,

@@ -3,7 +3,7 @@
 
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/node-id.ts';
-import { pauseFor, takesCalls } from '../peers/index.ts';
+import { formingReason, pauseFor, takesCalls } from '../peers/index.ts';
 import type { Partition } from '../replica/index.ts';
 import {
   absenceReason,
@@ -15,7 +15,7 @@ import {
   unreachableVoters,
 } from '../replica/index.ts';
 import type { CommitResult, WaitLimits } from '../shared/index.ts';
-import { badArgument, formingReason, limitsOf, nowMs, waited } from '../shared/index.ts';
+import { badArgument, limitsOf, nowMs, waited } from '../shared/index.ts';
 import type { Control } from './state/context.ts';
 
 /** An operation under way, for a caller or for the node itself. */
@@ -116,7 +116,7 @@ export function timedOut(
 ): KommanderError {
   const absence = absenceReason(control.replicas, id);
   const why =
-    formingReason(control) ?? absence ?? unreachableVoters(control.replicas, id) ?? reason;
+    formingReason(control.peers) ?? absence ?? unreachableVoters(control.replicas, id) ?? reason;
   return isChanging
     ? new KommanderError(
         `the members of partition ${id} are not the wanted ones yet: ${reason}; what was done stays, call again to continue`,

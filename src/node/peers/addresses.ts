@@ -66,3 +66,8 @@ export function noteAddress(peers: Addressing, address: MemberAddress, from?: No
   noteEndpoint(peers, nodeId, endpoint);
   return hasMoved;
 }
+
+/** The transport has begun to listen. */
+export function noteBound(peers: Peers, endpoint: Endpoint): void {
+  peers.boundEndpoint = endpoint;
+}

@@ -81,6 +81,7 @@ export function guardedTransport(transport: Transport, observe: Observer): Trans
     certificate: () => tryGet('certificate', () => transport.certificate?.()),
     _reconnectMs: transport._reconnectMs,
     _certificates: () => transport._certificates?.(),
+    _aliases: () => transport._aliases?.() ?? [],
     close: async () => transport.close(),
   };
 }

@@ -230,3 +230,21 @@ test('nodes form a cluster only with the same routing of keys, and it keeps that
   await formed(cluster);
   assert.equal(cluster.node('c').partitionMap().keyRouting, 'prefix');
 });
+
+test('silent addresses count as further nodes, except those of the hosts that answer', async () => {
+  const sixesOf = (nodeId: string) => [1, 2].map((at) => `[fd00::${nodeId}${at}]:1`);
+  for (const owners of ['abc', 'def']) {
+    await using cluster = nodeCluster();
+    const join = [...through(cluster, 'abc').join, ...owners.split('').flatMap(sixesOf)];
+    for (const nodeId of cluster.nodeIds) {
+      const transport = { ...cluster.network.transport(), _aliases: () => sixesOf(nodeId) };
+      cluster.begin(nodeId, { bootstrapExpect: 3, join, transport }).catch(() => {});
+    }
+    await cluster.run(15 * electionMs);
+    if (owners === 'abc') await formed(cluster);
+    else {
+      assert.deepEqual(clusterIds(cluster), []);
+      assert.match(lastReason(cluster, 'a'), /^5 nodes .* each of 6 silent addresses/);
+    }
+  }
+});

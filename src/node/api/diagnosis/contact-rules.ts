@@ -4,8 +4,7 @@
 // Each peer that a node has no contact with gives a `Complaint`, whose cause is read from the error
 // of the last attempt to connect. The rules then decide who is at fault:
 // - the asked node (the one that runs the diagnosis, `facts.ownReport`), if it fails with all its
-// peers
-//   in the same way;
+//   peers in the same way;
 // - the network between two nodes, if a peer does not answer one node but another reaches it;
 // - otherwise the peer.
 
@@ -75,27 +74,47 @@ export function contactFindings(facts: Facts): Finding[] {
     .filter(({ peer, cause }) => cause !== 'node-unreachable' || !blocked.includes(peer))
     .filter(({ peer }) => members.has(peer) && !expired.includes(peer))
     .filter(({ from, cause }) => !expired.includes(from) || !isMutual(cause));
-  const askedNodeAtFault = askedNodeAtFaultFinding(facts.ownReport, complaints);
-  if (askedNodeAtFault !== undefined) return [askedNodeAtFault];
-  const findings = [...busy.map(busyFinding), ...[...successors].map(replacedFinding)];
+  const explained = complaints.filter(({ peer }) => facts.addressProblem?.peerIds.includes(peer));
+  const others = complaints.filter((each) => !explained.includes(each) || !isNoAnswer(each.cause));
+  const addresses = addressFindings(facts, explained);
+  const askedNodeAtFault = askedNodeAtFaultFinding(facts.ownReport, others);
+  if (askedNodeAtFault !== undefined) return [...addresses, askedNodeAtFault];
+  const findings = [
+    ...addresses,
+    ...busy.map(busyFinding),
+    ...[...successors].map(replacedFinding),
+  ];
   const brokenLinks: Complaint[] = [];
-  for (const [peer, peerComplaints] of Map.groupBy(complaints, ({ peer }) => peer)) {
+  for (const [peer, peerComplaints] of Map.groupBy(others, ({ peer }) => peer)) {
     const { cause } = peerComplaints.reduce((one, other) =>
       rank(other) < rank(one) ? other : one,
     );
-    const isNoAnswer = cause === 'node-down' || cause === 'node-unreachable';
-    if (isNoAnswer && isReachedByAnyNode(facts, peer))
+    if (isNoAnswer(cause) && isReachedByAnyNode(facts, peer))
       brokenLinks.push(...peerComplaints.filter(({ isPersistent }) => isPersistent));
-    else if (!isNoAnswer && isMutual(cause))
+    else if (!isNoAnswer(cause) && isMutual(cause))
       findings.push(refusalFinding(facts.ownReport, { peer, cause }, peerComplaints));
     else findings.push(peerFinding(peer, cause, peerComplaints));
   }
   return brokenLinks.length === 0 ? findings : [...findings, brokenLinkFinding(brokenLinks)];
 }
 
+function isNoAnswer(cause: ContactCause): boolean {
+  return cause === 'node-down' || cause === 'node-unreachable';
+}
+
+function addressFindings(
+  { addressProblem, ownReport: { nodeId } }: Facts,
+  complaints: readonly Complaint[],
+): Finding[] {
+  if (addressProblem === undefined || complaints.length === 0) return [];
+  const { reason: summary, nextStep } = addressProblem;
+  const evidence = evidenceOf(complaints);
+  return [{ cause: 'node-unreachable', severity: 'critical', nodeId, summary, evidence, nextStep }];
+}
+
 /**
- * Finds leaders whose heartbeats arrive but whose entries do not. The leader is blamed, not its
- * followers, because they have answered it and their disks are fast.
+ * Finds nodes whose heartbeats arrive but whose entries do not: a leader's appends, or a follower's
+ * forwarded writes. The sender is named, because its peers have answered it.
  */
 export function unreachedFindings({ unreachedPeers = new Map() }: Facts): Finding[] {
   return [...unreachedPeers].flatMap(([nodeId, failure]): Finding | [] => {
@@ -107,7 +126,7 @@ export function unreachedFindings({ unreachedPeers = new Map() }: Facts): Findin
       nodeId,
       summary: `the entries of node ${nodeId} did not reach ${peers}, although its heartbeats did`,
       evidence: [
-        `${durationText(failure.agoMs)} ago, ${nodeId} waited for them in vain as the leader`,
+        `${durationText(failure.agoMs)} ago, ${nodeId} waited in vain for them to be acknowledged`,
       ],
       nextStep: `Check whether large packets get from ${nodeId} to ${peers} (\`ping -M do -s 1472 HOST\`). A wrong MTU in a VPN or an overlay network is the usual cause.`,
     };

@@ -10,6 +10,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import type { Incident, SlowStatement } from '../../../services/incidents.ts';
 import type { Troubles } from '../../../services/service/answer-query.ts';
+import type { AddressProblem } from '../../peers/index.ts';
 import type { Overload, Unreached } from '../../replica/index.ts';
 import type {
   MachineVersions,
@@ -91,6 +92,8 @@ export interface Facts {
   readonly stores?: ReadonlyMap<NodeId, readonly StoreReport[]>;
   /** The nodes whose entries have recently failed to reach peers that answered them. */
   readonly unreachedPeers?: ReadonlyMap<NodeId, Unreached | undefined>;
+  /** Of the asked node. */
+  readonly addressProblem?: AddressProblem | undefined;
   readonly certificates?: ReadonlyMap<NodeId, CertificateReport>;
   readonly overloads?: ReadonlyMap<NodeId, readonly Overload[]>;
   readonly registryFailures?: ReadonlyMap<NodeId, string | undefined>;

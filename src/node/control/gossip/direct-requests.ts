@@ -4,7 +4,7 @@
 // is the membership.
 
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
-import { record, text as textCodec, whole } from '../../../base/codec.ts';
+import { list, record, text as textCodec, whole } from '../../../base/codec.ts';
 import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { keyRoutings, memberCountMax, memberRoles } from '../../../base/node-limits.ts';
 import { ownGeneration, releaseVersion } from '../../../base/release.ts';
@@ -52,6 +52,7 @@ interface About {
 }
 
 const aboutCodec = record<About>({ release: textCodec, generation: whole, wallMs: whole });
+const aliasesCodec = list(textCodec, memberCountMax);
 
 export function aboutSelf(clock: Clock): About {
   const wallMs = Math.max(0, Math.floor(clock.wallMs()));
@@ -83,6 +84,8 @@ export interface NewcomerAnswer {
   /** Whether the node has stored what `prepare` or `accept` asked for. */
   readonly isGranted: boolean;
   readonly about: About;
+  /** Further endpoints of the node's host and port. Releases up to 0.9.0 name none. */
+  readonly aliases: readonly Endpoint[];
 }
 
 export type DirectResponse = MemberAnswer | NewcomerAnswer;
@@ -180,6 +183,8 @@ export function encodeAnswer(answer: DirectResponse): Uint8Array {
     writer.uint8(keyRoutings.indexOf(answer.keyRouting));
   }
   aboutCodec.write(writer, answer.about);
+  if (answer.kind === 'newcomer' && answer.aliases.length > 0)
+    aliasesCodec.write(writer, answer.aliases.slice(0, memberCountMax));
   return writer.finish();
 }
 
@@ -210,6 +215,7 @@ export function decodeAnswer(bytes: Uint8Array): DirectResponse {
     isGranted: reader.choice([false, true]),
     keyRouting: reader.choice(keyRoutings),
     about: aboutCodec.read(reader),
+    aliases: reader.remaining > 0 ? aliasesCodec.read(reader) : [],
   };
 }
 

@@ -8,7 +8,7 @@
 
 import { must } from '../../../base/assert.ts';
 import type { GenesisAcceptance, NodeId } from '../../../ports/transport.ts';
-import { unconfirmedMembers } from '../../shared/index.ts';
+import { unconfirmedMembers } from '../../peers/index.ts';
 import type { Control } from '../state/context.ts';
 import { startParticipating } from './admissions.ts';
 import { sendGossip } from './sending.ts';

@@ -50,8 +50,12 @@ export async function tryFormCluster(
   const names = [nodeId, ...participants.map((other) => other.nodeId)].sort();
   const quorum = foundingQuorum({ expectedCount, knownCount: names.length + silentCount });
   const isOwnTurn = takeTurn(newcomer, names);
+  const why =
+    quorum > expectedCount
+      ? `, since each of ${silentCount} silent addresses may be a further node`
+      : '';
   if (names.length < quorum)
-    return `${quorum} nodes are needed to form the cluster; found so far: ${names.join(', ')}`;
+    return `${quorum} nodes are needed to form the cluster${why}; found so far: ${names.join(', ')}`;
   if (isOwnTurn) await propose(newcomer, participants, quorum);
   return `${names.join(', ')} are forming the cluster`;
 }

@@ -81,6 +81,7 @@ export async function answerAsNewcomer(
     keyRouting: settings.keyRouting ?? 'key',
     isGranted: newcomer.acceptor === next,
     about: aboutSelf(settings.clock),
+    aliases: newcomer.transport._aliases?.() ?? [],
   };
 }
 

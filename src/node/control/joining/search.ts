@@ -75,7 +75,16 @@ export async function lookUpAll(
     for (const hint of answer.endpoints.values()) noteHint(learned, hint);
   }
   newcomer.respondents = new Map([...others.values()].map((each) => [each.nodeId, each.askedAt]));
-  const listedAnswers = [...new Set(configured)].map((each) => answers.get(each));
+  // A silent endpoint counts as a further node, unless it belongs to one that is counted already.
+  const aliases = new Set([
+    ...(newcomer.transport._aliases?.() ?? []),
+    ...[...others.values()].flatMap((each) => (each.kind === 'newcomer' ? each.aliases : [])),
+  ]);
+  const listedAnswers = [...new Set(configured)]
+    .filter(
+      (each) => !aliases.has(each) || !isKommanderError(answers.get(each), 'TRANSPORT_FAILED'),
+    )
+    .map((each) => answers.get(each));
   return {
     others: [...others.values()],
     errors: listedAnswers.filter((each) => isKommanderError(each)),

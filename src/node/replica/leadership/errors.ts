@@ -1,10 +1,11 @@
 // The errors of calls that need a leader.
 
 import { KommanderError } from '../../../base/errors.ts';
-import { formingReason } from '../../shared/index.ts';
+import { formingReason } from '../../peers/index.ts';
 import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
+import { unreachablePeers, unreachableVoters } from './quorum.ts';
 
 export function notLeader(replicas: Replicas, partition: Partition): KommanderError {
   const leader = leaderNode(replicas, partition);
@@ -20,8 +21,11 @@ export function noLeader(
   partition: Partition,
   advice = 'try again',
 ): KommanderError {
-  const reason = formingReason(replicas) ?? `partition ${partition.id} has no known leader now`;
-  return new KommanderError(`${reason}; ${advice}`, {
+  const forming = formingReason(replicas.peers);
+  const reason = forming ?? `partition ${partition.id} has no known leader now`;
+  const missing = unreachableVoters(replicas, partition.id) ?? unreachablePeers(replicas);
+  const cause = forming === undefined && missing !== undefined ? ` (${missing})` : '';
+  return new KommanderError(`${reason}; ${advice}${cause}`, {
     code: 'NO_LEADER',
     details: { partitionId: partition.id },
   });

@@ -5,7 +5,7 @@
 
 import type { FrameItem, NodeId } from '../../../ports/transport.ts';
 import type { PeerMessage } from '../../../raft/types.ts';
-import { awaitsFirstGossip, noteReceiving } from '../../peers/index.ts';
+import { awaitsFirstGossip, noteForwardAnswered, noteReceiving } from '../../peers/index.ts';
 import { meetRival } from '../elections/campaigns.ts';
 import { noteLeaderPosition } from '../lag/lagging-replica.ts';
 import { noteElectionMessage } from '../leadership/last-resort.ts';
@@ -59,6 +59,7 @@ export function receiveForPartition(
       handlePropose(replicas, partition, from, item);
       break;
     case 'proposeResponse':
+      noteForwardAnswered(replicas.peers, from);
       handleProposeResponse(replicas, partition, item);
       break;
     case 'snapshotPiece':

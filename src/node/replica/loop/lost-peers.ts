@@ -3,7 +3,8 @@
 
 import type { NodeId } from '../../../ports/transport.ts';
 import { reportUnreachable } from '../../../raft/raft.ts';
-import { failCalls, noteDisconnected } from '../../peers/index.ts';
+import { failCalls, noteDisconnected, tryNoteForwardsLost } from '../../peers/index.ts';
+import { noteUnreached } from '../leadership/stalls.ts';
 import { failForwardsTo } from '../proposals/forwarded.ts';
 import { endTransfers } from '../snapshots/receiving.ts';
 import type { Replicas } from '../state/context.ts';
@@ -11,6 +12,7 @@ import { guard, markDirty } from '../turns.ts';
 
 /** The peer is no longer reachable. */
 export function losePeer(replicas: Replicas, peer: NodeId): void {
+  if (tryNoteForwardsLost(replicas.peers, peer)) noteUnreached(replicas, [peer]);
   noteDisconnected(replicas.peers, peer);
   endTransfers(replicas, peer);
   failCalls(replicas.peers, peer);

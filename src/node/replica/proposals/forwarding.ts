@@ -8,6 +8,7 @@
 
 import type { ErrorCode, KommanderError } from '../../../base/errors.ts';
 import { Lane, type NodeId, type ProposeResponseItem } from '../../../ports/transport.ts';
+import { noteForwarded } from '../../peers/index.ts';
 import { encodePayload, takeRequestId } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -76,6 +77,7 @@ export function forward(replicas: Replicas, partition: Partition, forwarded: For
     origin.wait.trace?.forwarded(leader);
   }
   partition.proposals.forwarded.set(requestId, forwarded);
+  noteForwarded(replicas.peers, leader);
   replicas.peers.outbox.queue(leader, Lane.bulk, {
     kind: 'propose',
     partitionId: partition.id,

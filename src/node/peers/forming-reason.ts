@@ -3,18 +3,22 @@
 
 import { listed } from '../../base/wording.ts';
 import type { NodeId } from '../../ports/transport.ts';
-import type { Shared } from './context.ts';
+import type { Shared } from '../shared/index.ts';
+import { addressProblem } from './address-problems.ts';
+import type { Peers } from './context.ts';
 
 /** Undefined once the cluster has formed. */
-export function formingReason(shared: Shared): string | undefined {
-  if (shared.node.state !== 'forming') return undefined;
-  const awaitedIds = unconfirmedMembers(shared);
-  const missing = shared.cluster.genesis.record.members.flatMap(({ nodeId, endpoint }) => {
+export function formingReason(peers: Peers): string | undefined {
+  if (peers.node.state !== 'forming') return undefined;
+  const awaitedIds = unconfirmedMembers(peers);
+  const missing = peers.cluster.genesis.record.members.flatMap(({ nodeId, endpoint }) => {
     if (!awaitedIds.includes(nodeId)) return [];
     return endpoint === undefined ? `"${nodeId}"` : `"${nodeId}" at ${endpoint}`;
   });
   const awaited = missing.length === 0 ? 'the answer of a member' : listed(missing);
-  return `the cluster has not formed yet: this node waits for ${awaited} (all first members must run together once, with the same list)`;
+  const why =
+    addressProblem(peers)?.reason ?? 'all first members must run together once, with the same list';
+  return `the cluster has not formed yet: this node waits for ${awaited} (${why})`;
 }
 
 /** The first members that were not heard, or else those that do not list the same directories. */
