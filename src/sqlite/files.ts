@@ -44,7 +44,7 @@ let temporaryDirectory: string | undefined;
 let temporaryCount = 0;
 /** Removes the temporary files of state machines that tests drop without closing them. */
 const abandoned = new FinalizationRegistry((path: string) => {
-  for (const each of withCompanions(path)) discardPath(each);
+  for (const each of withCompanions(path)) discardIfPossible(each);
 });
 
 export function filesOf(instance: Instance<object>): Files {
@@ -56,7 +56,7 @@ export function filesOf(instance: Instance<object>): Files {
   }
   if (temporaryDirectory === undefined) {
     const made = mkdtempSync(join(tmpdir(), 'kommander-sqlite-'));
-    process.once('exit', () => discardPath(made));
+    process.once('exit', () => discardIfPossible(made));
     temporaryDirectory = made;
   }
   const path = join(temporaryDirectory, `${++temporaryCount}.sqlite`);
@@ -227,4 +227,12 @@ function pathsOf(path: string): Omit<Files, 'isKept' | 'disk'> {
 
 function withCompanions(path: string): string[] {
   return [path, `${path}-wal`, `${path}-shm`, `${path}-journal`];
+}
+
+function discardIfPossible(path: string): void {
+  try {
+    discardPath(path);
+  } catch {
+    // There is no caller to tell, and a leftover temporary file must not fail the process.
+  }
 }

@@ -114,7 +114,7 @@ export class Upkeep {
     this.#timer = this.#clock.setTimer(upkeepLimits.tickMs, () => this.#tick());
     const nowMs = this.#clock.monotonicMs();
     // Checks that no other program has deleted the database's files.
-    if (!log.isAttached()) return;
+    if (!log.isAttached(true)) return;
     if (nowMs - this.#openedMs >= upkeepLimits.reopenedMs) this.#health.end('reopened');
     try {
       connection.setCache(this.#cacheKib());

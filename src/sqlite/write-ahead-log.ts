@@ -11,6 +11,7 @@ import { closeSync, fstatSync, ftruncateSync, openSync, statSync } from 'node:fs
 import type { DatabaseSync } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
 import { UntypedKommanderError } from '../base/errors.ts';
+import { isSystemError } from '../base/thrown.ts';
 import { loadSqlite } from '../wal/directory/node-sqlite.ts';
 import type { Connection } from './connection.ts';
 import { autoVacuumPragma, checkPages, copyRowsTo, diskForFullRead } from './copies.ts';
@@ -149,15 +150,17 @@ export class WriteAheadLog {
    * The log can vanish because of how POSIX locks work. A process loses its locks on a file when it
    * closes any descriptor of that file, for example after copying it. The next program that opens
    * the database then believes that it is the only user, and deletes the log when it is done.
+   *
+   * @param isRoutine no write depends on the answer, so a failed system call only gives false
    */
-  isAttached(): boolean {
+  isAttached(isRoutine = false): boolean {
     const { path, isKept } = this.#files;
     if (this.#isClosed || !isKept) return !this.#isClosed;
     try {
       if (!isAt(this.#fileDescriptor, path)) throw damageError('its file was deleted or replaced');
       if (isAt(this.#logDescriptor, `${path}-wal`)) return true;
     } catch (error) {
-      this.#fail(error);
+      if (!isRoutine || !isSystemError(error)) this.#fail(error);
       return false;
     }
     this.listener?.onDeleted();
@@ -203,9 +206,10 @@ export class WriteAheadLog {
     this.#checkpointing ??= this.runExclusive(() => this.#checkpoint())
       .catch((error: unknown) => {
         if (this.#connection.failure !== undefined || !this.isAttached()) return;
-        if (!isTransientError(error, this.#files)) this.#fail(error);
-        else this.#checkpointDueBytes = fstatSync(this.#logDescriptor).size + walLimits.usualBytes;
+        if (!isTransientError(error, this.#files)) throw error;
+        this.#checkpointDueBytes = fstatSync(this.#logDescriptor).size + walLimits.usualBytes;
       })
+      .catch((error: unknown) => this.#fail(error))
       .finally(() => {
         this.#checkpointing = undefined;
       });
@@ -507,8 +511,8 @@ export class WriteAheadLog {
         this.listener?.onCheckpointBlocked(size);
       return hasAllCommits;
     } finally {
-      if (!this.#isClosed) this.#committedBytes = fstatSync(this.#logDescriptor).size;
       resolve();
+      if (!this.#isClosed) this.#committedBytes = fstatSync(this.#logDescriptor).size;
     }
   }
 

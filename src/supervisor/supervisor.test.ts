@@ -7,7 +7,7 @@ import type { NodeChild, NodeExit } from './child.ts';
 import { superviseNodes } from './supervisor.ts';
 
 /** Nodes a and b. A process gets ready at once, unless `startCodes` has an exit code for it. */
-function supervised(startCodes: Record<string, number> = {}) {
+function supervised(startCodes: Record<string, number | Error> = {}) {
   const clock = virtualClock();
   const started: string[] = [];
   const ends = new Map<string, (code: number) => void>();
@@ -15,6 +15,7 @@ function supervised(startCodes: Record<string, number> = {}) {
     const { promise: exited, resolve } = Promise.withResolvers<NodeExit>();
     const end = (code: number): void => resolve({ code, reason: `exit code ${code}` });
     const code = startCodes[nodeId];
+    if (code instanceof Error) throw code;
     started.push(nodeId);
     ends.set(nodeId, end);
     if (code !== undefined) end(code);
@@ -50,6 +51,17 @@ test('a node that crashes is started again six times in a row, and then all end'
   for (let count = 0; count < 7; count++) await crash('b', 10_000);
   assert.equal((await supervisor.ended)?.code, 137);
   assert.equal(started.join(''), 'abbbbbbb');
+});
+
+test('a restart that the system refuses is tried again', async () => {
+  const startCodes: Record<string, Error> = {};
+  const { supervisor, started, crash } = supervised(startCodes);
+  await supervisor.ready;
+  startCodes.b = Object.assign(new Error('spawn ENOMEM'), { syscall: 'spawn' });
+  await crash('b', 10_000);
+  delete startCodes.b;
+  await crash('b', 10_000);
+  assert.equal(started.join(''), 'abb');
 });
 
 test('crashes that lie a minute apart never end the nodes', async () => {

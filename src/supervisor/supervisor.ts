@@ -3,6 +3,7 @@
 // service manager sees a failure instead of a host that silently lacks some replicas.
 
 import { doubled } from '../base/backoff.ts';
+import { isSystemError } from '../base/thrown.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { NodeId } from '../ports/node-id.ts';
 import type { Observer } from '../ports/observer.ts';
@@ -65,7 +66,7 @@ export function superviseNodes(
 
   async function keepRunning(nodeId: NodeId, start: () => NodeChild): Promise<void> {
     for (let restarts = 0; !isStopping; restarts++) {
-      const child = start();
+      const child = startChild(start);
       children.set(nodeId, child);
       observer({
         level: 'info',
@@ -109,4 +110,15 @@ export function superviseNodes(
       for (const child of children.values()) child.kill(signal);
     },
   };
+}
+
+/** Node.js reports some failures to start a process as events, and throws others, such as ENOMEM. */
+function startChild(start: () => NodeChild): NodeChild {
+  try {
+    return start();
+  } catch (error) {
+    if (!isSystemError(error)) throw error;
+    const exited = Promise.resolve({ code: 1, reason: error.message });
+    return { pid: undefined, ready: Promise.resolve(false), exited, stop() {}, kill() {} };
+  }
 }

@@ -92,7 +92,11 @@ export class Sockets {
     checkUpgrade(request, response);
     checkCaller(request);
     const scope = this.#scopeOf(request, isBehindMiddleware);
-    this.#upgrader ??= openUpgrader();
+    this.#upgrader ??= openUpgrader().catch((error: unknown) => {
+      // The next upgrade tries again: the process may only have lacked a free descriptor.
+      this.#upgrader = undefined;
+      throw error;
+    });
     const upgrader = await this.#upgrader;
     this.#checkCapacity();
     const { socket } = request;
