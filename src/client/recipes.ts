@@ -70,8 +70,10 @@ function linkOf(writer: Writer, ownerId: string): RemoteLink {
     async write(call, options = {}) {
       checkOptions(options, writeRules);
       const json = jsonTextOf(call);
+      // Nobody asks whether a failed renewal has taken effect, so it fails over as freely as a read.
+      const isWrite = call.kind !== 'lease.renew';
       const write = (callOptions: RecipeCallOptions, limits: CallOptions): Promise<unknown> =>
-        send({ ...requestOf(json, callOptions), isWrite: true }, limits);
+        send({ ...requestOf(json, callOptions), isWrite }, limits);
       // A renewal or release bypasses admission control, so that a burst of calls cannot delay it.
       // Its time-out is the lease's length, capped here so that an exiting program does not wait
       // that long.

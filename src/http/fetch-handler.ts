@@ -7,6 +7,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import { invalidArgument, KommanderError } from '../base/errors.ts';
 import {
   type CarriedRequest,
+  endsConnection,
   errorAnswer,
   type HttpAnswer,
   headersOf,
@@ -108,7 +109,7 @@ export class FetchHandler {
     const { status } = answer;
     for (const [name, value] of Object.entries(headersOf(answer))) headers.set(name, String(value));
     // A caller that polls, such as the dashboard, would keep its connection and the server open.
-    if (this.#streams.isStopping) headers.set('connection', 'close');
+    if (this.#streams.isStopping || endsConnection(answer)) headers.set('connection', 'close');
     const isBodiless = request.method === 'HEAD' || status === 204 || status === 304;
     if (!('stream' in answer)) {
       respond(new Response(isBodiless ? null : answer.body, { status, headers }));

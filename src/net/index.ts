@@ -6,6 +6,7 @@ export type { TlsFiles } from '../ports/tls-files.ts';
 export { catchListenerErrors, reportHandlerError } from './failing-handlers.ts';
 export {
   type AnswerHeaders,
+  endsConnection,
   errorAnswer,
   type HttpAnswer,
   headersOf,

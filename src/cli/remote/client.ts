@@ -3,7 +3,7 @@
 import { Readable } from 'node:stream';
 import { assert, must } from '../../base/assert.ts';
 import type { Client, ClientOptions } from '../../client/with-recipes.ts';
-import { type Credentials, send } from './http-client.ts';
+import { type Credentials, closeIdleConnections, send } from './http-client.ts';
 import { askedUrl, textOf } from './requests.ts';
 import type { Target } from './target.ts';
 
@@ -27,6 +27,9 @@ function fetchWith(credentials: Credentials): ClientOptions['fetch'] {
       body: init.body instanceof Uint8Array ? init.body : undefined,
       signal: must(init.signal ?? undefined, 'the client limits every request'),
       credentials,
+    }).catch((error: unknown) => {
+      closeIdleConnections();
+      throw error;
     });
     const headers = new Headers();
     for (const [name, value] of Object.entries(reply.headers)) headers.set(name, String(value));

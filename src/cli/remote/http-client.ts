@@ -4,7 +4,7 @@
 
 import { X509Certificate } from 'node:crypto';
 import type { IncomingHttpHeaders, IncomingMessage, RequestOptions } from 'node:http';
-import { request as requestHttps } from 'node:https';
+import { globalAgent as httpsAgent, request as requestHttps } from 'node:https';
 import { createSecureContext } from 'node:tls';
 import { KommanderError } from '../../base/errors.ts';
 import { nodePortAdvice, nodePortHeader } from '../../base/http-errors.ts';
@@ -17,7 +17,7 @@ import { readWrittenBytes } from '../../net/index.ts';
 import { type Environment, tokenVariable } from '../../server/input/variables.ts';
 
 // An import of this module would also load all of `fetch`, which takes a tenth of a start.
-const { request: requestHttp } = process.getBuiltinModule('node:http');
+const { globalAgent: httpAgent, request: requestHttp } = process.getBuiltinModule('node:http');
 
 /** Milliseconds after which TCP probes an idle connection. */
 const keepAliveMs = 30_000;
@@ -149,6 +149,11 @@ export function send(url: string, call: HttpCall): Promise<HttpReply> {
   return new Promise((resolve, reject) => {
     // An answer with `nodePortHeader` comes from the port for peers, not from the HTTP API.
     const answered = (answer: IncomingMessage): void => {
+      // Nodes of earlier releases keep the connection open when they cannot serve a request.
+      if ((answer.statusCode ?? 0) >= 502) {
+        request.shouldKeepAlive = false;
+        closeIdleConnections();
+      }
       if (nodePortHeader in answer.headers) {
         answer.destroy();
         const message = `${new URL(url).origin} is ${nodePortAdvice}`;
@@ -163,6 +168,12 @@ export function send(url: string, call: HttpCall): Promise<HttpReply> {
     request.on('error', (error) => reject(failureOf(new URL(url).origin, error)));
     request.end(body);
   });
+}
+
+/** Makes the next request open a connection, which a load balancer may lead to another node. */
+export function closeIdleConnections(): void {
+  for (const { freeSockets } of [httpAgent, httpsAgent])
+    for (const socket of Object.values(freeSockets).flat()) socket?.destroy();
 }
 
 /**

@@ -1,6 +1,7 @@
-// Requests of commands to a cluster. Its addresses are tried in turn, each once. Nodes that are not
-// running as full members are tried last. A request that may have had an effect is never retried.
-// The errors of nodes are passed on unchanged.
+// Requests of commands to a cluster. Its addresses are tried in turn. Nodes that are not running as
+// full members are tried last. An address may be a load balancer's, so it is tried again if a new
+// connection leads to a ready node. A request that may have had an effect is never retried. The
+// errors of nodes are passed on unchanged.
 
 import { must } from '../../base/assert.ts';
 import {
@@ -16,12 +17,21 @@ import type { PartitionsJson } from '../../http/operators/json/partitions.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { ErrorOfLines } from '../terminal/failure.ts';
 import { oneLine } from '../terminal/table.ts';
-import { bytesOf, credentialAdvice, type HttpReply, send } from './http-client.ts';
+import { sendHedged } from './hedging.ts';
+import {
+  bytesOf,
+  closeIdleConnections,
+  credentialAdvice,
+  type HttpReply,
+  send,
+} from './http-client.ts';
 import type { Target } from './target.ts';
 import type { Wire } from './wire.ts';
 
 /** Milliseconds for one of several nodes to show that it is alive. */
 const probeMsMax = 3_000;
+/** The new connections on which a request looks for a ready node, when all addresses have failed. */
+const reconnectsMax = 4;
 /** Milliseconds until a request is abandoned: longer than any wait inside the server. */
 export const requestMsMax = 30_000;
 /**
@@ -58,7 +68,22 @@ export async function request(
   const errors: KommanderError[] = [];
   const queue = [...new Set(preferredUrl === undefined ? urls : [preferredUrl, ...urls])];
   const unprobed = new Set(urls.length > 1 ? urls.filter((url) => url !== preferredUrl) : []);
-  for (const url of queue) {
+  // Even without another address, a connection to a frozen node must not get the only attempt.
+  if (unprobed.size === 0 && preferredUrl === undefined && !isHedged(init))
+    await isOk(target, `${urls[0]}/healthz`, init.signal);
+  async function* candidates(): AsyncGenerator<string> {
+    yield* queue;
+    const searchEnd = AbortSignal.any([
+      AbortSignal.timeout(probeMsMax),
+      ...(init.signal ? [init.signal] : []),
+    ]);
+    for (let count = 0; count < reconnectsMax && !searchEnd.aborted; count++) {
+      const url = must(urls[count % urls.length], 'a target has an address');
+      closeIdleConnections();
+      if (await isOk(target, `${url}/readyz`, searchEnd)) return yield url;
+    }
+  }
+  for await (const url of candidates()) {
     try {
       if (unprobed.delete(url) && !(await probe(target, url, init.signal))) {
         // Not a running member: ask it last. If no other node answers, its error says what it waits
@@ -70,6 +95,7 @@ export async function request(
       return await requestAt(target, url, { ...init, path });
     } catch (error) {
       if (!isKommanderError(error)) throw error;
+      closeIdleConnections();
       if (init.signal?.aborted || !mayTryNext(error, init)) throw outcomeOf(error, init);
       errors.push(outcomeOf(error, init));
     }
@@ -108,6 +134,25 @@ export async function probe(
     const message = late.aborted ? `${url} did not answer within ${probeMsMax} ms` : error.message;
     throw new KommanderError(message, { code: 'TRANSPORT_FAILED' });
   }
+}
+
+/** Whether a probe succeeds in time. The next request takes the connection that has answered. */
+async function isOk({ credentials }: Target, url: string, ended?: AbortSignal): Promise<boolean> {
+  const late = AbortSignal.timeout(probeMsMax);
+  const signal = ended === undefined ? late : AbortSignal.any([late, ended]);
+  try {
+    const reply = await sendHedged(url, { signal, credentials }, probeMsMax / 3);
+    await bytesOf(reply, answerBytesMax);
+    return reply.status === 200 && !late.aborted;
+  } catch {
+    // The request itself reports what is wrong.
+    return false;
+  }
+}
+
+/** A read with a signal of its own may be long and costly, such as a backup. */
+function isHedged({ method = 'GET', signal }: RequestInput): boolean {
+  return method === 'GET' && signal === undefined;
 }
 
 /** Clears `mayHaveCommitted` on the error of a GET, because a read never commits anything. */
@@ -162,12 +207,14 @@ async function requestAt(
 ): Promise<HttpReply> {
   const signal = init.signal ?? AbortSignal.timeout(requestMsMax);
   const { credentials, profile, urls } = target;
-  const ask = (frozen?: AbortSignal): Promise<HttpReply> =>
-    send(url + path, {
+  const ask = (frozen?: AbortSignal): Promise<HttpReply> => {
+    const call = {
       ...init,
       signal: frozen ? AbortSignal.any([signal, frozen]) : signal,
       credentials,
-    });
+    };
+    return isHedged(init) ? sendHedged(url + path, call, probeMsMax) : send(url + path, call);
+  };
   const mayFailOver = urls.length > 1 && (init.method ?? 'GET') === 'GET';
   const reply = await (mayFailOver ? whileAlive(target, url, ask) : ask());
   if (reply.status >= 200 && reply.status < 300) return reply;

@@ -122,6 +122,8 @@ export class ServerAttempt {
   isUnsafe = false;
   /** The node has run the operation in a batch, but its outcome was too large for the response. */
   hasRun = false;
+  /** It began while another attempt of its call was running at the same URL (same-url.ts). */
+  isDuplicate = false;
   /** The query has a short time limit on the server (`slow-query-failover.ts`). */
   isBrief = false;
   /** Its server has said that it works on the query, and keeps saying so. */

@@ -6,7 +6,8 @@
 // A slow attempt is hedged: it keeps running beside the next one, so a silent server costs little
 // time and a slow one can still answer. `call.open` lists the attempts that are running, and those
 // that have failed but may have written. The error of a write says `mayHaveCommitted` if any
-// attempt may have, not only the last one.
+// attempt may have, not only the last one. One URL may be many nodes, so the next attempt may go to
+// the same URL, on a new connection (same-url.ts).
 //
 // A query of a service needs more care. Its server may be silent because the query blocks the event
 // loop, and hedging would then block one server after another. `request.slowQueryState` remembers
@@ -35,6 +36,7 @@ import {
 } from './attempts.ts';
 import { isSameCaller, type RenewToken, tokenOf, withToken } from './credentials.ts';
 import { alarm, jittered, pause, stopwatch } from './runtime.ts';
+import { callDuplicatesMax, isAsking, mayDuplicate, noteDuration } from './same-url.ts';
 import { noteFailure, rankedFor, type Server } from './servers.ts';
 import type { SlowQueryState } from './slow-query-failover.ts';
 
@@ -66,6 +68,8 @@ class ClientCall<Result> implements Attempts<Result> {
   askedCount = 0;
   /** The latest attempt. The next server is tried when it ends or its hedge delay has passed. */
   awaited: ServerAttempt | undefined;
+  /** A silent duplicate was given up for another. That happens once. */
+  hasReplacedDuplicate = false;
   /** No further attempt begins. */
   isExhausted = false;
   cancelAlarm: (() => void) | undefined;
@@ -213,14 +217,14 @@ function tryNextServer<Result>(call: ClientCall<Result>): number {
   if (call.reason?.details.limitedBy && open.every(isRunning) && isTooLateForOverload(call))
     return giveUp(call);
   call.askedCount += 1;
-  if (open.some((each) => each.isRunning && each.server === server)) return 0;
+  const isDuplicate = isAsking(call, server);
+  if (isDuplicate && !mayDuplicate(call, server)) return 0;
   const { slowQueryState } = request;
   if (slowQueryState !== undefined)
     slowQueryState.silentServer ??= open.find(mayBeBlockedByQuery)?.server;
   // The query has already exceeded a short time limit, so another such attempt is pointless.
   if (slowQueryState?.isSlow && slowQueryState.needsShortTimeout(server)) return 0;
-  call.awaited = begin(call, server);
-  if (call.servers.length === 1) return Infinity;
+  call.awaited = begin(call, server, isDuplicate);
   return request.waitMs || hedgeDelayMs(call, call.awaited, false);
 }
 
@@ -270,12 +274,21 @@ function mayBeBlockedByQuery(attempt: ServerAttempt): boolean {
   return !attempt.isBrief && !attempt.isWorking && attempt.ageMs() >= hangMsMin;
 }
 
-function begin<Result>(call: ClientCall<Result>, server: Server): ServerAttempt {
+function begin<Result>(
+  call: ClientCall<Result>,
+  server: Server,
+  isDuplicate: boolean,
+): ServerAttempt {
   const { request } = call;
   // A request that fits into a batch is small, so its lazily built `body` is not read here.
   const isLarge = !request.operation && (request.body?.length ?? 0) > smallBodyLengthMax;
   const attempt = new ServerAttempt(server, isLarge);
   attempt.isBrief = request.slowQueryState?.needsShortTimeout(server) ?? false;
+  if (isDuplicate) {
+    attempt.isDuplicate = true;
+    server.duplicateCount += 1;
+    server.needsNewConnection = true;
+  }
   call.open = call.open.concat(attempt);
   runAttempt(call, attempt);
   return attempt;
@@ -305,8 +318,10 @@ function endAttempt<Result>(
 ): void {
   const isLate = call.resolve === undefined;
   attempt.isRunning = false;
+  if (attempt.isDuplicate) attempt.server.duplicateCount -= 1;
   // The call has already ended. If this attempt has opened a stream, close it.
   if (isLate) return attempt.hangUp?.();
+  noteDuration(call, attempt, outcome);
   recordOutcome(call, attempt, outcome);
   advance(call, true);
 }
@@ -359,16 +374,33 @@ function hedgeDelayMs<Result>(
   if (!attempt.isRunning || isOver(call)) return 0;
   if (attempt.isWorking) return patienceMs;
   const { server } = attempt;
+  if (attempt.isDuplicate && !attempt.isTransferring && !isAsking(call, server)) return 0;
   const isBusy = attempt.isTransferring || call.caller.admission.callCount > hedgingCallsMax;
   let restMs = 0;
   if (attempt.shareMs === undefined) {
-    restMs = Math.ceil(call.restMs() / call.servers.length);
+    const shareCount = call.servers.length > 1 ? call.servers.length : 1 + callDuplicatesMax;
+    restMs = Math.max(1, Math.ceil(call.restMs() / shareCount));
     attempt.shareMs = (call.request.waitMs ?? 0) + restMs;
   } else if (hasOtherEnded || isBusy || server.heardCount !== attempt.heardCount)
     restMs = attempt.shareMs - attempt.ageMs();
   attempt.heardCount = server.heardCount;
   if (restMs > 0) return Math.min(patienceMs, restMs);
-  if (attempt.ageMs() >= hangMsMin) noteFailure(server);
+  const hasOtherServer = call.servers.some((each) => !isAsking(call, each));
+  const isHanging = attempt.ageMs() >= hangMsMin;
+  if (!hasOtherServer && (!isHanging || (isBusy && call.isWrite) || !mayDuplicate(call, server)))
+    return patienceMs / 4;
+  if (isHanging) noteFailure(server);
+  // A `fetch` may have taken another dead connection from its pool, and replaces one that is closed.
+  // An attempt of a write keeps running, so that its outcome can become known.
+  if (
+    attempt.isDuplicate &&
+    !attempt.isTransferring &&
+    !call.isWrite &&
+    !call.hasReplacedDuplicate
+  ) {
+    call.hasReplacedDuplicate = true;
+    attempt.hangUp?.();
+  }
   return 0;
 }
 
@@ -387,6 +419,7 @@ function recordOutcome<Result>(
     return;
   if (!isKommanderError(outcome) || isVerdict(outcome)) {
     server.failure = undefined;
+    server.needsNewConnection = false;
     call.final = outcome;
     return;
   }
@@ -408,6 +441,11 @@ function recordOutcome<Result>(
   const isRetryable = isTransient(outcome) && !(isServiceCall && isBlockedSwitch(outcome));
   const isServerFault = isRetryable || isSilence(outcome);
   if (isServerFault) noteFailure(server, isSilence(outcome));
+  // New connections would only add to an overload. And if none can be opened, an old one may work.
+  server.needsNewConnection =
+    isServerFault &&
+    outcome.code !== 'TRANSPORT_FAILED' &&
+    (outcome.details.status ?? httpStatusOf[outcome.code]) !== 429;
   if (call.isRefused) return;
   call.hasTransientError ||= isRetryable;
   // The other servers write to the same overloaded partition, so pause before one is asked.

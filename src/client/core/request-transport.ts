@@ -27,6 +27,7 @@ export type { Reply, SentRequest };
 const dispatcherKey = Symbol.for('undici.globalDispatcher.1');
 
 interface Dispatcher {
+  readonly isMockActive?: boolean;
   dispatch(request: object, handler: object): void;
 }
 
@@ -141,8 +142,13 @@ function dispatch(dispatcher: Dispatcher, server: Server, message: Message): Sen
     onError: reject,
   };
   const path = url.slice(origin.length) + message.path;
+  const request = { origin, path, method, headers, body, maxRedirections: 0 };
+  // A dispatcher cannot be asked for a new connection. But it has a pool for each spelling of an
+  // origin, and with `reset` the one with the slash keeps no connection. A mock knows one spelling.
+  if (server.needsNewConnection && !dispatcher.isMockActive)
+    Object.assign(request, { origin: `${origin}/`, reset: true });
   try {
-    dispatcher.dispatch({ origin, path, method, headers, body, maxRedirections: 0 }, handler);
+    dispatcher.dispatch(request, handler);
   } catch (error) {
     reject(error);
   }

@@ -18,6 +18,12 @@ export interface Server {
   readonly origin: string;
   /** Grows whenever a part of an answer comes from this server. */
   heardCount: number;
+  /** Milliseconds that its last attempt took. Infinity if that was refused for overload. */
+  answerMs: number;
+  /** The running attempts with `isDuplicate`, of all calls. */
+  duplicateCount: number;
+  /** The open connections may be dead, or lead to a sick node behind a load balancer. */
+  needsNewConnection: boolean;
   readonly sockets: ServerSockets;
   /** Milliseconds since the server refused a batch. */
   batchRefusalAgeMs?: () => number;
@@ -65,6 +71,9 @@ export function serverAt(url: string): Server {
     url,
     origin: URL.canParse(url) ? new URL(url).origin : '',
     heardCount: 0,
+    answerMs: 0,
+    duplicateCount: 0,
+    needsNewConnection: false,
     sockets: { offerCount: 0 },
     joining: new Set(),
   };
@@ -92,7 +101,7 @@ export function takesBatches({ batchRefusalAgeMs }: Server): boolean {
 
 export function noteFailure(server: Server, wasSilent = true): void {
   server.wasSilent = wasSilent;
-  // The socket may be dead, or tie the client to a sick node behind a load balancer.
+  server.needsNewConnection = true;
   server.sockets.shared?.retire();
   // Calls that fail together count once.
   if (isAvoided(server)) return;

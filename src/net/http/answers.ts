@@ -15,6 +15,8 @@ export type AnswerHeaders = Readonly<Record<string, string | number>>;
 interface AnswerHead {
   readonly status: number;
   readonly headers?: AnswerHeaders;
+  /** The body may say that the node cannot serve the request, although the status does not. */
+  readonly mayBeUnavailable?: boolean;
 }
 
 export interface WholeAnswer extends AnswerHead {
@@ -53,6 +55,14 @@ export function errorAnswer(error: KommanderError): WholeAnswer {
 }
 
 /**
+ * Whether the connection ends with this answer. Behind a load balancer, the retry can then reach
+ * another node, whichever HTTP client makes it.
+ */
+export function endsConnection({ status, mayBeUnavailable }: AnswerHead): boolean {
+  return mayBeUnavailable === true || status === 503 || status === 504;
+}
+
+/**
  * Sends an answer. A client that reads nothing for `stalledMs` is disconnected: it would hold its
  * connection and the source of a stream.
  *
@@ -64,6 +74,8 @@ export async function sendAnswer(
   response: HttpResponse,
   { answer, stalledMs }: { readonly answer: HttpAnswer; readonly stalledMs: number },
 ): Promise<void> {
+  if (endsConnection(answer) && request.httpVersionMajor === 1 && !response.headersSent)
+    response.setHeader('connection', 'close');
   if ('stream' in answer) {
     const source = Readable.from(answer.stream, { objectMode: false });
     hangUpWhenStalled(request, response, stalledMs);

@@ -40,7 +40,7 @@ export async function watchKeys(store: ServedKeys, context: HttpContext): Promis
     authorize: async () => (await context.authorize()).check('read', { prefix }),
     address: context.address(),
   });
-  return { status: 200, headers, stream };
+  return { status: 200, headers, stream, mayBeUnavailable: true };
 }
 
 /**
@@ -57,5 +57,10 @@ export function answerEventSource(
   // By the HTML standard, a first event without an id would make the `EventSource` forget where to
   // continue.
   const event = failureEvent(error, lastId?.toString());
-  return { status: 200, headers, body: `retry: ${1_000 * retryAfterSeconds}\n${event}` };
+  return {
+    status: 200,
+    headers,
+    body: `retry: ${1_000 * retryAfterSeconds}\n${event}`,
+    mayBeUnavailable: true,
+  };
 }
