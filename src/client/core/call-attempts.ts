@@ -23,9 +23,8 @@ import {
   KommanderError,
   withoutEffect,
 } from '../../base/errors.ts';
-import { httpStatusOf } from '../../base/http-errors.ts';
-
 import { aborted, isVerdict } from '../protocol/answers.ts';
+import { nodeFaultCodes } from '../protocol/node-faults.ts';
 import type { Limits } from './admission.ts';
 import {
   type Attempts,
@@ -390,7 +389,7 @@ function hedgeDelayMs<Result>(
   if (!hasOtherServer && (!isHanging || (isBusy && call.isWrite) || !mayDuplicate(call, server)))
     return patienceMs / 4;
   if (isHanging) noteFailure(server);
-  // A `fetch` may have taken another dead connection from its pool, and replaces one that is closed.
+  // A `fetch` may have taken another dead connection from its pool, and replaces a closed one.
   // An attempt of a write keeps running, so that its outcome can become known.
   if (
     attempt.isDuplicate &&
@@ -444,8 +443,8 @@ function recordOutcome<Result>(
   // New connections would only add to an overload. And if none can be opened, an old one may work.
   server.needsNewConnection =
     isServerFault &&
-    outcome.code !== 'TRANSPORT_FAILED' &&
-    (outcome.details.status ?? httpStatusOf[outcome.code]) !== 429;
+    !['QUEUE_FULL', 'TOO_MANY_SESSIONS', 'TRANSPORT_FAILED'].includes(outcome.code) &&
+    outcome.details.status !== 429;
   if (call.isRefused) return;
   call.hasTransientError ||= isRetryable;
   // The other servers write to the same overloaded partition, so pause before one is asked.
@@ -511,7 +510,7 @@ function isTransient({ code, details: { status }, retryable }: KommanderError): 
   if (typeof status === 'number') return status >= 500 || status === 408 || status === 429;
   // Every node refuses while one is short of memory, and that lasts until somebody acts.
   if (code === 'MEMORY_FULL') return false;
-  return code !== 'UPGRADE_NEEDED' && (retryable || httpStatusOf[code] === 503);
+  return code !== 'UPGRADE_NEEDED' && (retryable || nodeFaultCodes.includes(code));
 }
 
 function finalErrorOf(cause: KommanderError, mayHaveCommitted: boolean): KommanderError {

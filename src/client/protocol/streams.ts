@@ -4,7 +4,8 @@
 // the whole list, so a load balancer needs no sticky sessions.
 
 import { isBlockedSwitch, type KommanderError } from '../../base/errors.ts';
-import { type HttpErrorBody, httpStatusOf } from '../../base/http-errors.ts';
+import type { HttpErrorBody } from '../../base/http-errors.ts';
+import { nodeFaultCodes } from './node-faults.ts';
 
 export const streamPath = '/v1/services/stream';
 
@@ -61,5 +62,7 @@ export interface Notice {
 
 /** Whether waiting, or asking another node, may overcome the error. */
 export function isTransientStreamError(error: KommanderError): boolean {
-  return (error.retryable || httpStatusOf[error.code] >= 503) && !isBlockedSwitch(error);
+  const { code, retryable } = error;
+  const mayPass = retryable || nodeFaultCodes.includes(code) || code === 'PARTITION_TIMEOUT';
+  return mayPass && !isBlockedSwitch(error);
 }
