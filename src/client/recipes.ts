@@ -70,7 +70,7 @@ function linkOf(writer: Writer, ownerId: string): RemoteLink {
     async write(call, options = {}) {
       checkOptions(options, writeRules);
       const json = jsonTextOf(call);
-      // Nobody asks whether a failed renewal has taken effect, so it fails over as freely as a read.
+      // Nobody asks whether a failed renewal has taken effect, so it fails over like a read.
       const isWrite = call.kind !== 'lease.renew';
       const write = (callOptions: RecipeCallOptions, limits: CallOptions): Promise<unknown> =>
         send({ ...requestOf(json, callOptions), isWrite }, limits);

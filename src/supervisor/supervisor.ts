@@ -112,7 +112,7 @@ export function superviseNodes(
   };
 }
 
-/** Node.js reports some failures to start a process as events, and throws others, such as ENOMEM. */
+/** Node.js reports some failures to start a process as events, but throws ENOMEM and others. */
 function startChild(start: () => NodeChild): NodeChild {
   try {
     return start();

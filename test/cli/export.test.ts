@@ -283,7 +283,9 @@ test('an export that breaks off fails, and leaves nothing that looks complete', 
   const part = whole.replace('{"isComplete":true}\n', '');
   const failure = '["cut\0{"code":"NODE_CLOSED","message":"it has closed"}\n';
   let answer: (response: ServerResponse) => void;
-  const server = createServer((_, response) => answer(response)).listen(0, '127.0.0.1');
+  const server = createServer(({ url }, response) =>
+    url === '/healthz' ? response.end('{}') : answer(response),
+  ).listen(0, '127.0.0.1');
   t.after(() => server.close().closeAllConnections());
   await once(server, 'listening');
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;

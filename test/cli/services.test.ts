@@ -134,6 +134,7 @@ async function proxy(
   isLost: (path: string) => boolean | Promise<boolean>,
 ): Promise<string> {
   const pass = async (request: IncomingMessage, response: ServerResponse): Promise<void> => {
+    if (request.url === '/healthz') return void response.end('{}');
     const path = String(request.url).slice('/v1/'.length);
     const answer = await post(path, JSON.parse(await text(request)) as object);
     const body = await answer.text();
@@ -427,7 +428,8 @@ test('a change and a command take effect once although their answer is lost', as
 test('a call waits for a switch that is under way, but not for one that is blocked', async (t) => {
   const early = (details: object) => [503, { code: 'MACHINE_VERSION', message: 'early', details }];
   const answers = [early({}), [200, { result: 7 }], early({ reason: 'down' }), [200, {}]];
-  const server = createServer((_, response) => {
+  const server = createServer((request, response) => {
+    if (request.url === '/healthz') return void response.end('{}');
     const [status, json] = answers.shift() ?? [];
     response.writeHead(Number(status)).end(JSON.stringify(json));
   }).listen(0, '127.0.0.1');

@@ -1,5 +1,5 @@
-// Three nodes on hosts of their own behind one address, which is balanced as a Service of Kubernetes
-// is: by NAT, for each new connection. Every host loses packets all the time.
+// Three nodes on hosts of their own behind one address, which is balanced as a Service of
+// Kubernetes is: by NAT, for each new connection. Every host loses packets all the time.
 // Slow: it starts processes on networks of their own.
 
 import assert from 'node:assert/strict';

@@ -57,9 +57,7 @@ for (const [way, options] of Object.entries(ways)) {
 
   test(`${way} leaves a node without a quorum, with calls and watches`, async (t) => {
     const nodes = await realNodes(['a', 'b'], t);
-    const [cutOff, other] = await nodes.form((nodeId) =>
-      nodes.serve(nodeId, { proposalTimeoutMs: 200 }),
-    );
+    const [cutOff, other] = await nodes.form((nodeId) => nodes.serve(nodeId));
     assert.ok(cutOff && other);
     await other.close();
     await until(async () => !(await fetch(`${cutOff.url}/readyz`)).ok, 100);

@@ -7,7 +7,7 @@ import { randomUUID } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
-import { openNode } from '../../src/index.ts';
+import { isKommanderError, openNode } from '../../src/index.ts';
 import { processGauge } from '../../src/node/shared/memory/process-gauge.ts';
 import type { FailingSystem } from '../fixtures/failing-system.ts';
 import { testCertificates } from '../support/certificates.ts';
@@ -101,10 +101,11 @@ test('a failed call that nothing in a tick expects stops the node with a typed e
     logger() {},
   });
   await node.waitForReady();
-  const codes: string[] = [];
-  node.on('replicationError', ({ error }) => codes.push(error.code));
+  const errors: Error[] = [];
+  node.on('replicationError', ({ error }) => errors.push(error));
   read.mock.mockImplementationOnce(() => {
     throw Object.assign(new Error('EMFILE'), { syscall: 'open' });
   });
-  assert.equal(await until(() => codes[0]), 'INTERNAL_ERROR');
+  await until(() => errors.length > 0);
+  assert.ok(isKommanderError(errors[0], 'INTERNAL_ERROR'));
 });

@@ -15,7 +15,8 @@ function status(url: string, ...flags: string[]): Promise<Outcome> {
 
 /** Gives these answers in turn, and the last one from then on. */
 async function scripted(t: TestContext, answers: [number, object][]): Promise<string> {
-  const server = createServer((_, response) => {
+  const server = createServer((request, response) => {
+    if (request.url === '/healthz') return void response.end('{}');
     const [code = 500, body] = (answers.length > 1 ? answers.shift() : answers[0]) ?? [];
     response.writeHead(code, { connection: 'close' }).end(JSON.stringify(body));
   });

@@ -25,14 +25,14 @@ export function sendHedged(url: string, call: HttpCall, delayMs: number): Promis
     resolve(reply);
   }
   ask(true).catch(reject);
-  const timers = Array.from({ length: duplicatesMax }, (_, at) =>
-    systemClock.setTimer((at + 1) * delayMs, () => {
-      closeIdleConnections();
-      ask(false).catch(() => {});
-    }),
-  );
+  const hedge = (): void => {
+    closeIdleConnections();
+    ask(false).catch(() => {});
+    if (losers.size <= duplicatesMax) timer = systemClock.setTimer(delayMs, hedge);
+  };
+  let timer = systemClock.setTimer(delayMs, hedge);
   return promise.finally(() => {
-    for (const timer of timers) timer.cancel();
+    timer.cancel();
     for (const loser of losers) loser.abort();
   });
 }

@@ -30,7 +30,7 @@ import type { Wire } from './wire.ts';
 
 /** Milliseconds for one of several nodes to show that it is alive. */
 const probeMsMax = 3_000;
-/** The new connections on which a request looks for a ready node, when all addresses have failed. */
+/** The new connections on which a request looks for a ready node after all have failed. */
 const reconnectsMax = 4;
 /** Milliseconds until a request is abandoned: longer than any wait inside the server. */
 export const requestMsMax = 30_000;
@@ -47,6 +47,13 @@ export const answerBytesMax = 67_108_864;
 
 /** If one node refuses a change of the cluster with one of these codes, every node would. */
 const finalCodes: readonly ErrorCode[] = ['MEMBERSHIP_REFUSED', 'PARTITION_BUSY', 'UPGRADE_NEEDED'];
+/** These do not say that the node is at fault, so no other is looked for behind its address. */
+const clusterCodes: readonly ErrorCode[] = [
+  ...finalCodes,
+  'MACHINE_VERSION',
+  'PARTITION_MOVED',
+  'STATE_FULL',
+];
 
 interface RequestInput {
   readonly method?: string;
@@ -73,6 +80,7 @@ export async function request(
     await isOk(target, `${urls[0]}/healthz`, init.signal);
   async function* candidates(): AsyncGenerator<string> {
     yield* queue;
+    if (errors.some(({ code }) => clusterCodes.includes(code))) return;
     const searchEnd = AbortSignal.any([
       AbortSignal.timeout(probeMsMax),
       ...(init.signal ? [init.signal] : []),
