@@ -85,6 +85,11 @@ export function withoutWideWindows(transport: Transport): Transport {
   return altered(transport, { level: 8, clusterLevel: 8, electionPriority: undefined }, 11);
 }
 
+/** Sends what releases send that have no admission control. */
+export function withoutAdmission(transport: Transport): Transport {
+  return altered(transport, { level: 9, clusterLevel: 9 }, 12);
+}
+
 function altered(
   transport: Transport,
   genesis: Partial<GenesisItem>,

@@ -4,7 +4,7 @@
 import type { TestContext } from 'node:test';
 import { setTimeout as reallySleep } from 'node:timers/promises';
 import { must } from '../../src/base/assert.ts';
-import { createClient } from '../../src/client/with-recipes.ts';
+import { type Client, createClient } from '../../src/client/with-recipes.ts';
 import {
   command,
   defineMachine,
@@ -20,6 +20,7 @@ import { type VirtualClock, virtualClock } from '../../src/testing/virtual-clock
 import { memoryNetwork } from '../../src/transport/memory.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { type BusyLoop, busyLoop } from './busy-loops.ts';
+import { withoutAdmission } from './earlier-version.ts';
 
 const ids = ['a', 'b', 'c'] as const;
 type Id = (typeof ids)[number];
@@ -34,8 +35,13 @@ export interface Load {
   readonly costMs: number;
   /** What each call of the machine `async` takes besides. */
   readonly callMs?: number;
-  /** This node applies at half the speed. */
+  /** This node applies or stores at half the speed. */
   readonly slow?: Id;
+  /** Commands cost their time on the disk. */
+  readonly isOnDisk?: boolean;
+  readonly roundTripMs?: number;
+  /** This node says that it runs a release without admission control. */
+  readonly earlier?: Id;
   readonly clients?: number;
   readonly timeoutMs?: number;
   readonly options?: Partial<StartOptions>;
@@ -44,7 +50,8 @@ export interface Load {
 /** A place with callers. */
 interface Site {
   readonly loop: BusyLoop;
-  readonly write: (serial: number) => Promise<unknown>;
+  readonly client?: Client;
+  readonly write: (serial: number, options?: object) => Promise<unknown>;
   readonly read: () => Promise<unknown>;
   readonly lock: () => Promise<{ readonly signal: AbortSignal }>;
 }
@@ -58,15 +65,15 @@ export interface LoadedCluster {
   readonly applied: number[];
   /** The messages in which followers have forwarded writes. */
   readonly forwarded: { count: number };
-  /** What every sync takes. */
-  readonly disk: { syncMs: number };
+  /** What every sync takes, and what it takes besides on a node. */
+  readonly disk: { syncMs: number } & Record<Id, number>;
   on<Result>(id: Id, work: (node: KommanderNode) => Promise<Result>): Promise<Result>;
   readonly drive: <Result>(promise: Promise<Result>) => Promise<Result>;
 }
 
 export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedCluster> {
-  const { kind, costMs, callMs = 0 } = load;
-  const [time, network, disk] = [virtualClock(), memoryNetwork(), { syncMs: 0 }];
+  const { kind, callMs = 0, roundTripMs = 1, isOnDisk = kind === 'disk' || kind === 'map' } = load;
+  const [time, network, disk] = [virtualClock(), memoryNetwork(), { syncMs: 0, a: 0, b: 0, c: 0 }];
   const newLoop = (): BusyLoop =>
     busyLoop(time, (loop) => {
       running = loop;
@@ -91,7 +98,7 @@ export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedC
   const applied: number[] = [];
   function costOf(serials: readonly number[]): number {
     if (running === loops.c) for (const serial of serials) applied.push(serial);
-    return serials.length * costMs * (load.slow && running === loops[load.slow] ? 2 : 1);
+    return serials.length * load.costMs * (load.slow && running === loops[load.slow] ? 2 : 1);
   }
   type Input = { readonly key: string; readonly serial: number };
   const validate = (value: unknown) => ({ value: value as Input });
@@ -103,7 +110,8 @@ export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedC
     keyed: true,
     commands: {
       put: command(how, (map: Map<string, number>, { key, serial }: Input) => {
-        running.spend(costOf([serial]));
+        const ms = costOf([serial]);
+        if (!isOnDisk) running.spend(ms);
         map.set(key, serial);
       }),
     },
@@ -118,13 +126,14 @@ export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedC
     query: () => new Uint8Array(1),
   });
 
-  const isOnDisk = kind === 'disk' || kind === 'map';
   const members = { a: '127.0.0.1:1', b: '127.0.0.1:2', c: '127.0.0.1:3' };
   const forwarded = { count: 0 };
   let isClosed = false;
   const openings: Promise<unknown>[] = [];
   for (const [seed, nodeId] of ids.entries()) {
-    const [clock, transport, wal] = [loops[nodeId], network.transport(), memoryWal()];
+    const [clock, plain, wal] = [loops[nodeId], network.transport(), memoryWal()];
+    const transport = nodeId === load.earlier ? withoutAdmission(plain) : plain;
+    const byteMs = (load.costMs / diskWriteBytes) * (nodeId === load.slow ? 2 : 1);
     const listening = Promise.withResolvers<void>();
     const opening = clock.run(() =>
       openNode({
@@ -141,7 +150,10 @@ export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedC
           send(peer, lane, frame, onSent) {
             forwarded.count += frame.items.filter((item) => item.kind === 'propose').length;
             const copy = { ...frame, items: [...frame.items] };
-            clock.after(0.5, () => isClosed || transport.send(peer, lane, copy, onSent));
+            clock.after(
+              roundTripMs / 2,
+              () => isClosed || transport.send(peer, lane, copy, onSent),
+            );
             return true;
           },
         },
@@ -152,14 +164,18 @@ export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedC
             const entries = isOnDisk ? batch.writes.flatMap((each) => each.entries) : [];
             const bytes = entries.reduce((sum, { start, end }) => sum + end - start, 0);
             if (batch.sync && disk.syncMs > 0)
-              await clock.wait(disk.syncMs + (bytes / diskWriteBytes) * costMs);
+              await clock.wait(disk.syncMs + disk[nodeId] + bytes * byteMs);
             return await wal.write(batch);
           },
         },
-        machines: { recipes: recipeMachine, ...(kind === 'command' && { hot }) },
         ...(kind !== 'command' && { stateMachine }),
         ...(load.at === 'client' && { http: { listen: '127.0.0.1:0', insecure: true } }),
         ...load.options,
+        machines: {
+          recipes: recipeMachine,
+          ...(kind === 'command' && { hot }),
+          ...load.options?.machines,
+        },
       }),
     );
     openings.push(opening.then((node) => nodes.set(nodeId, node)));
@@ -180,19 +196,20 @@ export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedC
     await drive(on('a', (node) => node.transferLeadership(partitionId, 'a')));
 
   const limits = load.timeoutMs === undefined ? {} : { timeoutMs: load.timeoutMs };
-  const inputOf = (serial: number): Input => ({ key: `k${serial % 1_000}`, serial });
+  const padding = isOnDisk && { padding: ' '.repeat(diskWriteBytes) };
+  const inputOf = (serial: number): Input => ({ key: `k${serial % 1_000}`, serial, ...padding });
   function nodeSite(id: Id): Site {
     const [node, loop] = [nodeOf(id), loops[id]];
     const recipes = openRecipes(node, { clock: loop });
     const service = kind === 'command' ? node.service(hot) : undefined;
     return {
       loop,
-      write(serial) {
-        if (service !== undefined) return service.put(inputOf(serial), limits);
+      write(serial, options = limits) {
+        if (service !== undefined) return service.put(inputOf(serial), options);
         const data = `${serial}`.padEnd(isOnDisk ? diskWriteBytes : 0);
         return kind === 'map'
           ? recipes.map('map').set('key', data)
-          : node.replicate(1, 'put', data, limits);
+          : node.replicate(1, 'put', data, options);
       },
       read: () => service?.get(inputOf(0)) ?? node.query(1, new Uint8Array(1)),
       lock: () => recipes.lock('held').acquire(),
@@ -204,6 +221,7 @@ export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedC
     const service = client.service<typeof hot>('hot');
     return {
       loop: loops.client,
+      client,
       write: (serial) => service.put(inputOf(serial), limits),
       read: () => service.get(inputOf(0)),
       lock: () => client.lock('held').acquire(),

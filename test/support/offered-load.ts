@@ -93,8 +93,8 @@ export async function checkSpike(
   for (const { code, message } of new Set(errors.filter((error) => !error.mayHaveCommitted)))
     assert.match(`${code}: ${message}`, /^QUEUE_FULL: .*overloaded/);
   assert.equal(lease.signal.aborted, false, 'the lock is held');
-  // A client sends large groups, and retries what a node refuses.
-  const slowMs = load.at === 'client' ? 2_000 : 1_000;
+  // A client sends large groups, and retries what a node refuses. Distance widens the window.
+  const slowMs = load.at === 'client' || load.roundTripMs ? 2_000 : 1_000;
   const isBad = ({ error, fromMs, toMs }: Outcome): boolean => !!error || toMs - fromMs > slowMs;
   assert.equal(reads.find(isBad), undefined);
   if (load.at !== 'client')

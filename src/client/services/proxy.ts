@@ -111,7 +111,9 @@ async function call(
   rawInput: unknown,
   options: Options | undefined,
 ): Promise<unknown> {
-  if (options !== undefined) checkOptions(options, optionRules);
+  // Private: the renewal of a lease has a lane of its own, and joins no group.
+  const isUrgent = (options as { _isUrgent?: true } | undefined)?._isUrgent;
+  if (options !== undefined && !isUrgent) checkOptions(options, optionRules);
   const { idempotencyKey, sequence, consistency, maxStalenessMs } = options ?? {};
   const waitForMessages = options?.waitForMessages || undefined;
   if (sequence !== undefined && idempotencyKey === undefined)
@@ -128,14 +130,18 @@ async function call(
   };
   const callOptions = { idempotencyKey, sequence, consistency, maxStalenessMs, waitForMessages };
   const isPlain =
-    (idempotencyKey ?? consistency ?? maxStalenessMs ?? waitForMessages) === undefined;
+    (idempotencyKey ?? consistency ?? maxStalenessMs ?? waitForMessages ?? isUrgent) === undefined;
   // A new name is first sent as a query. Those that a client begins with keep their order.
   const lane =
     isKnownCommand || remote.names.size === 0 ? (`/${remote.service}` as const) : 'reads';
-  const finalResult = await whenAdmitted(remote.writer, lane, options ?? {}, (limits) =>
-    remote.callInGroup && isPlain
-      ? remote.callInGroup(packed, limits)
-      : callAlone(remote, packed, callOptions, limits),
+  const finalResult = await whenAdmitted(
+    remote.writer,
+    isUrgent ? 'leases' : lane,
+    options ?? {},
+    (limits) =>
+      remote.callInGroup && isPlain
+        ? remote.callInGroup(packed, limits)
+        : callAlone(remote, packed, callOptions, limits),
   );
   if (!isKnownCommand && isCommand()) passGuards(name);
   if (finalResult.error !== undefined) throw finalResult.error;

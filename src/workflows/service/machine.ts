@@ -71,6 +71,9 @@ function commandsOf(version: number) {
   }
 
   const ofVersion4 = { relist: command(inputs.relist, inShard(relist)) };
+  const renewal = command({ ...inputs.renew, frees: true }, inShard(renew));
+  // A lease must not be lost because other commands overload the partition.
+  Object.assign(renewal, { _isUrgent: true });
   return {
     ...((version > 3 ? ofVersion4 : {}) as typeof ofVersion4),
     start: command(inputs.start, withValues(start)),
@@ -85,7 +88,7 @@ function commandsOf(version: number) {
     take: command(inputs.take, withValues(take)),
     save: command(versionInputs.save, withValues(save)),
     late: command(inputs.late, inShard(late)),
-    renew: command({ ...inputs.renew, frees: true }, inShard(renew)),
+    renew: renewal,
     review: command(inputs.review, inShard(review)),
     check: command({ key: (shard: string) => shard }, inShard(check)),
     sweep: command({ key: (shard: string) => shard }, inShard(sweep)),

@@ -111,6 +111,7 @@ test('the status names the generation of each node, and who holds each feature b
       'workflows5 bcde',
       'failedTimers bcde',
       'snapshotWindows bcde',
+      'admission bcde',
       'timerOrder bcde',
     ],
   );

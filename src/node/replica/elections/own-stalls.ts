@@ -30,6 +30,8 @@ export function measureStalls(replicas: Replicas, latenessMs: number): void {
     stalls.writeTicks = 0;
   }
   if (busySinceMs !== undefined) stalls.writeTicks += 1;
+  const awaitsDisk = busySinceMs !== undefined && latenessMs < settings.tickMs / 4;
+  stalls.diskShare += (Number(awaitsDisk) - stalls.diskShare) / 8;
   // A sync has ended, and was quick unless it has just been noted.
   if (syncCount !== stalls.syncCount)
     stalls.disk.scale = scaleAt(replicas, stalls.disk, node.tickCount);

@@ -24,6 +24,12 @@ export function cannotStore(replicas: Replicas): boolean {
   return busySinceMs !== undefined && nowMs(replicas) - busySinceMs >= replicas.settings.electionMs;
 }
 
+/** Whether writes should not wait for this node's disk, because the leader can take them. */
+export function bypassesDisk(replicas: Replicas, partition: Partition): boolean {
+  const isSlow = cannotStore(replicas) || partition.lag.slowDiskCount >= 2;
+  return isSlow && mayAskLeader(replicas, partition);
+}
+
 /**
  * Whether the leader would answer sooner than this replica: the replica lags, or cannot answer at
  * all, because its state must be restored (`isUnusable`) or may have diverged (`isInDoubt`).

@@ -30,8 +30,8 @@ import { isLagging } from '../state/lag.ts';
 import { isRunning, type Partition } from '../state/partition.ts';
 import { isSwitching } from '../state/services/steps.ts';
 import type { PulseExchange } from '../state/sleep.ts';
-import { compareSpeeds } from './apply-speeds.ts';
 import { cannotStore, committedIndex, notePeerPositions } from './lagging-replica.ts';
+import { compareSpeeds, needsComparison } from './speeds.ts';
 
 export const lagLimits = {
   /** Election timeouts for the answer of a peer. */
@@ -119,8 +119,7 @@ function takeSuspects(replicas: Replicas): Partition[] {
     lag.expectedIndex = committedIndex(partition);
     lag.surveyedIndex = applyState.lastApplied;
     notePeerPositions(partition);
-    if (lag.wasSlower || partition.proposals.admission?.heldCount)
-      void compareSpeeds(replicas, partition);
+    if (needsComparison(partition)) void compareSpeeds(replicas, partition);
     if (isDelayed && isRunning(partition)) suspects.push(partition);
     else clearLagging(replicas, partition);
   }

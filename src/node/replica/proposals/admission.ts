@@ -11,7 +11,7 @@ import { assert } from '../../../base/assert.ts';
 import type { KommanderError } from '../../../base/errors.ts';
 import { Role } from '../../../raft/types.ts';
 import { nowMs } from '../../shared/index.ts';
-import { defersToLeader } from '../lag/lagging-replica.ts';
+import { bypassesDisk, defersToLeader } from '../lag/lagging-replica.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { type Admission, type HeldWrite, newAdmission, type Proposal } from '../state/proposals.ts';
@@ -19,7 +19,16 @@ import { markDirty } from '../turns.ts';
 import { fail } from './counts.ts';
 import { proposalNotAccepted } from './errors.ts';
 import { calmMs, isAdvancing, overloadRefusal } from './overload.ts';
-import { backlogOf, commandMsOf, endSample, isOverdue, targetMsOf, windowOf } from './window.ts';
+import {
+  backlogOf,
+  beginSample,
+  commandMsOf,
+  endSample,
+  isApplied,
+  reviewWindow,
+  roomOf,
+  targetMsOf,
+} from './window.ts';
 
 const movingEntriesMax = 256;
 
@@ -28,17 +37,19 @@ const movingEntriesMax = 256;
  * beginning with the held writes.
  */
 export function admitWrites(replicas: Replicas, partition: Partition): void {
-  const { proposals, raft } = partition;
+  const { proposals } = partition;
   proposals.admission ??= newAdmission();
   const { admission, queue } = proposals;
   const { serial, sentCount } = admission;
   const backlog = backlogOf(partition, admission);
-  if (backlog === 0 || admission.sample?.term !== raft.currentTerm)
-    admission.sample = admission.nextSample = undefined;
   const now = nowMs(replicas);
+  // The writes whose callers have timed out say most about the capacity.
+  while (admission.heldCount > 0 && admission.sample && isApplied(partition, admission.sample))
+    noteAnswered(replicas, partition, admission.sample.proposal);
+  reviewWindow(replicas, partition, admission);
   // A stall from which no backlog is left was no overload.
   if (backlog === 0 && now - admission.heldAtMs > calmMs) admission.cutCount = Infinity;
-  const room = roomOf(replicas, partition, admission);
+  const room = isBusyMoving(partition) ? 0 : roomOf(replicas, partition, admission);
   const commandMs = commandMsOf(replicas, partition);
 
   let keptCount = 0;
@@ -60,18 +71,8 @@ export function admitWrites(replicas: Replicas, partition: Partition): void {
     release(replicas, partition, admission, room);
 
   if (admission.serial === serial) return;
-  const count = backlog + admission.sentCount - sentCount;
-  const sample = {
-    serial: admission.serial,
-    atMs: now,
-    count,
-    appliedCount: replicas.meters.appliedEntries,
-    appliedBytes: partition.retention.appliedBytes,
-    term: raft.currentTerm,
-  };
-  if (admission.sample === undefined) admission.sample = sample;
-  else admission.nextSample = sample;
-  admission.sampledTick = replicas.node.tickCount;
+  const last = queue.findLast((each) => each.serial === admission.serial) as Proposal;
+  beginSample(replicas, partition, admission, last);
 }
 
 /**
@@ -88,8 +89,9 @@ export function isBusyMoving({ proposals, keyRange, applyState }: Partition): bo
 /** Called when an admitted write is applied. */
 export function noteAnswered(replicas: Replicas, partition: Partition, proposal: Proposal): void {
   const admission = partition.proposals.admission as Admission;
-  while (admission.sample !== undefined && proposal.serial >= admission.sample.serial)
+  while (admission.sample !== undefined && proposal.serial >= admission.sample.proposal.serial)
     endSample(replicas, partition, admission, admission.sample);
+  admission.releasedCount = 0;
   if (admission.held.length === 0) return;
   const now = nowMs(replicas);
   if (!isAdvancing(replicas, partition)) beginMeasuring(admission, now);
@@ -106,12 +108,13 @@ export function reviewHeldWrites(
 ): void {
   const now = nowMs(replicas);
   admission.heldAtMs = now;
+  admission.releasedCount = 0;
   if (now - admission.refusedAtMs > calmMs) admission.shedTimeoutMs = 0;
   const isOverloaded = isAdvancing(replicas, partition);
   if (isOverloaded) shedIfHopeless(admission, now);
   const staleAtMs =
     now - Math.min(4 * targetMsOf(replicas, partition), admission.shedTimeoutMs / 3);
-  const isDeferring = defersToLeader(replicas, partition);
+  const isDeferring = defersToLeader(replicas, partition) || bypassesDisk(replicas, partition);
   const isLeader = partition.raft.role === Role.leader;
   let notAccepted: KommanderError | undefined;
   admission.held = admission.held.filter((held) => {
@@ -139,19 +142,6 @@ export function takeHeld({ proposals: { admission } }: Partition): Proposal[] {
   if (admission === undefined) return [];
   admission.heldCount = 0;
   return admission.held.splice(0).map(({ proposal }) => proposal);
-}
-
-/** How many more entries this node may put into the log now. */
-function roomOf(replicas: Replicas, partition: Partition, admission: Admission): number {
-  const { sentCount, heldCount } = admission;
-  if (isBusyMoving(partition)) return 0;
-  // If the sampled write has failed, only the answer to another can end the sample.
-  if (isOverdue(replicas, partition, admission)) return sentCount === 0 ? 1 : 0;
-  const window = windowOf(replicas, partition);
-  // A part of the window is always this node's, so that other nodes cannot starve its callers.
-  const room = Math.max(window - backlogOf(partition, admission), window / 4 - sentCount);
-  // Held writes leave in portions, which share their messages and syncs.
-  return heldCount > 0 && room < window / 8 ? 0 : room;
 }
 
 function admit(admission: Admission, proposal: Proposal): void {
@@ -188,27 +178,34 @@ function release(
 ): void {
   const now = nowMs(replicas);
   const commandMs = commandMsOf(replicas, partition);
-  const latencyMs = Math.min(admission.latencyMs, 1.5 * targetMsOf(replicas, partition));
   const backlog = backlogOf(partition, admission);
   const isOverloaded = isAdvancing(replicas, partition);
+  const { baseMs = 0, entryMs } = admission;
   let [takenCount, addedCount] = [0, 0];
   for (const held of admission.held) {
     if (addedCount >= room) break;
     const { size } = held.proposal;
-    const applyMs = (backlog + addedCount + size) * commandMs;
-    const expectedMs = Math.max(applyMs, latencyMs);
-    const isLate = now + expectedMs > held.wait.deadlineMs;
-    // Until writes are answered, the estimate may rest on a single slow call.
-    if (isLate && !isOverloaded && admission.sentCount > 0) break;
+    const count = backlog + addedCount + size;
+    const restMs = held.wait.deadlineMs - now;
+    const isShed = timeoutMsOf(held) <= admission.shedTimeoutMs;
+    // While writes are refused anyway, a margin costs nothing.
+    const queueMs = count * Math.max(commandMs, entryMs) * (isShed ? 2 : 1);
+    const isDoubtful = baseMs + queueMs > restMs;
+    // The estimate may rest on a stall, or on a few slow calls. So a burst is not refused for it,
+    // but goes on one proposal at a time until an answer corrects it. Shedding needs answers too.
+    const isProbe = !isShed || (admission.sentCount === 0 && restMs > timeoutMsOf(held) / 2);
+    const isRefused = isOverloaded && isDoubtful && (!isProbe || restMs < admission.lowestMs);
+    if (isDoubtful && !isRefused && admission.sentCount > 0) break;
     takenCount += 1;
     admission.heldCount -= size;
-    if (isLate && isOverloaded) refuse(replicas, partition, admission, held);
+    if (isRefused) refuse(replicas, partition, admission, held);
     else {
       addedCount += size;
       requeue(partition, admission, held, now);
     }
   }
   admission.held.splice(0, takenCount);
+  admission.releasedCount += addedCount;
 }
 
 function requeue(partition: Partition, admission: Admission, held: HeldWrite, now: number): void {

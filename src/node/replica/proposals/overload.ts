@@ -7,7 +7,7 @@ import { nowMs } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { type Admission, newAdmission } from '../state/proposals.ts';
-import { queueFull } from './errors.ts';
+import { proposalNotAccepted, queueFull } from './errors.ts';
 import { commandMsOf, targetMsOf, windowOf } from './window.ts';
 
 /** An overload is over after this time without a refusal. */
@@ -84,6 +84,14 @@ export function fullRefusal(replicas: Replicas, partition: Partition): Kommander
   return admission.refusal.error;
 }
 
+/** The error for a write whose time has run out before it left this node's queue. */
+export function lateRefusal(replicas: Replicas, partition: Partition): KommanderError {
+  const { admission } = partition.proposals;
+  return admission?.heldCount && isAdvancing(replicas, partition)
+    ? overloadRefusal(replicas, partition, admission)
+    : proposalNotAccepted(replicas, partition);
+}
+
 export function overloadRefusal(
   replicas: Replicas,
   partition: Partition,
@@ -114,5 +122,5 @@ function limitOf(
   const applyMs = windowOf(replicas, partition) * commandMsOf(replicas, partition);
   const { ms, callCount } = partition.applyState.recentCalls;
   if (applyMs >= latencyMs / 3 || ms / callCount >= latencyMs / 4) return 'apply';
-  return replicas.writer.longSyncMs >= latencyMs / 4 ? 'disk' : 'replication';
+  return replicas.writer.recentSyncs.longMs >= latencyMs / 4 ? 'disk' : 'replication';
 }

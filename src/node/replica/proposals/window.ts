@@ -12,7 +12,7 @@
 import { nowMs } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { Admission, Sample } from '../state/proposals.ts';
+import type { Admission, Proposal, Sample } from '../state/proposals.ts';
 
 const windowLimits = {
   /** The time for which entries may wait behind others. */
@@ -78,12 +78,78 @@ export function commandMsOf(
   return ms > fixedMs ? ((ms - fixedMs) / count) * Math.max(1, turns.toApply.size) : 0;
 }
 
+/** How many more entries this node may put into the log now. */
+export function roomOf(replicas: Replicas, partition: Partition, admission: Admission): number {
+  const { sentCount, heldCount, releasedCount, share, sample, cutCount } = admission;
+  // If the sampled write has not reached the log, only another can end the sample.
+  if (isOverdue(replicas, partition, admission))
+    return sentCount === 0 && sample?.proposal.firstIndex === 0 ? 1 : 0;
+  const window = windowOf(replicas, partition);
+  // A part of the window is always this node's, so that other nodes cannot starve its callers.
+  const ownRoom = window / 4 - sentCount;
+  const freeRoom = window - backlogOf(partition, admission);
+  if (heldCount === 0) return Math.max(ownRoom, freeRoom);
+  // All nodes see the same room at the same time, so each takes little more than its share.
+  const room = Math.max(ownRoom, Math.min(freeRoom, 1.25 * share * window - sentCount));
+  // Held writes leave in portions, which share their messages and syncs.
+  if (room < window / 8) return 0;
+  // With all of them in one sync, the disk would be idle while the answers travel.
+  return cutCount === Infinity ? room : Math.min(room, window / 2 - releasedCount);
+}
+
 /** Whether the sampled write is late already, so that the window is about to be cut. */
-export function isOverdue(replicas: Replicas, partition: Partition, admission: Admission): boolean {
-  const { sample } = admission;
+function isOverdue(replicas: Replicas, partition: Partition, admission: Admission): boolean {
+  const { sample, cutCount, baseMs = 0 } = admission;
   if (sample === undefined || backlogOf(partition, admission) < 2 * windowLimits.applyCountMin)
     return false;
-  return nowMs(replicas) - sample.atMs > targetMsOf(replicas, partition);
+  const targetMs = targetMsOf(replicas, partition);
+  // Until the first cut, nothing else may stop a spike.
+  return (
+    nowMs(replicas) - sample.atMs > (cutCount === Infinity ? targetMs - baseMs : 1.5 * targetMs)
+  );
+}
+
+/** Called before writes are admitted. Takes in what no answer to a caller has shown. */
+export function reviewWindow(replicas: Replicas, partition: Partition, admission: Admission): void {
+  const { heldCount, baseMs = 0 } = admission;
+  const isIdle = backlogOf(partition, admission) === 0;
+  if (isIdle || admission.sample?.term !== partition.raft.currentTerm)
+    admission.sample = admission.nextSample = undefined;
+  // If every sync has become slow, a burst has no time for a trial.
+  const { fixedMs } = replicas.writer.recentSyncs;
+  if (isIdle && heldCount === 0 && fixedMs > baseMs + windowLimits.delayMs / 2) {
+    admission.baseMs = fixedMs;
+    admission.trialCount = Infinity;
+  }
+}
+
+export function isApplied({ applyState }: Partition, { proposal }: Sample): boolean {
+  return proposal.firstIndex > 0 && lastIndexOf(proposal) <= applyState.lastApplied;
+}
+
+function lastIndexOf({ firstIndex, entryCount }: Proposal): number {
+  return firstIndex + entryCount - 1;
+}
+
+/** Called with the last of the writes that were just admitted. */
+export function beginSample(
+  replicas: Replicas,
+  { applyState, retention, raft }: Partition,
+  admission: Admission,
+  proposal: Proposal,
+): void {
+  const sample = {
+    proposal,
+    atMs: nowMs(replicas),
+    sentCount: admission.sentCount,
+    lastApplied: applyState.lastApplied,
+    appliedCount: replicas.meters.appliedEntries,
+    appliedBytes: retention.appliedBytes,
+    term: raft.currentTerm,
+  };
+  if (admission.sample === undefined) admission.sample = sample;
+  else admission.nextSample = sample;
+  admission.sampledTick = replicas.node.tickCount;
 }
 
 /** Called when the sampled write, or a later one, is applied. */
@@ -94,7 +160,8 @@ export function endSample(
   sample: Sample,
 ): void {
   const { cutAt, cutCount, latencyMs, workCount, workBytes } = admission;
-  const { count } = sample;
+  // Only now is it known how many entries other nodes have sent meanwhile.
+  const count = Math.max(sample.sentCount, lastIndexOf(sample.proposal) - sample.lastApplied);
   const { delayMs, quickMs, trialCount } = windowLimits;
   admission.sample = admission.nextSample;
   admission.nextSample = admission.cutAt = undefined;
@@ -102,6 +169,7 @@ export function endSample(
   if (sample.term !== partition.raft.currentTerm) return;
   const ms = nowMs(replicas) - sample.atMs;
   admission.latencyMs = ms;
+  admission.share = (admission.share + sample.sentCount / count) / 2;
   admission.lowestMs = Math.min(
     ms,
     admission.heldCount > 0 ? admission.lowestMs : 1.1 * admission.lowestMs + 1,
@@ -121,7 +189,9 @@ export function endSample(
   // The base may have been measured in a stall, or behind the writes of others.
   else if (admission.heldCount > 0 && ms > 2.5 * baseMs + delayMs / 2)
     baseMs = Math.max(0.75 * baseMs, Math.min(baseMs, admission.lowestMs));
+  baseMs = Math.max(baseMs, Math.min(ms, replicas.writer.recentSyncs.fixedMs));
   admission.baseMs = baseMs;
+  admission.entryMs = (ms - baseMs) / count;
 
   const targetMs = targetMsOf(replicas, partition);
   const fittingCount = (count * targetMs) / ms;

@@ -18,6 +18,8 @@ export interface OwnStalls {
   /** When the running write began, and the ticks that it has taken so far; 0 without a write. */
   writeSinceMs: number | undefined;
   writeTicks: number;
+  /** The share of recent ticks at which the disk was busy, and the event loop was not. */
+  diskShare: number;
   /** The writer's `syncCount` at the last tick. */
   syncCount: number;
 }
@@ -40,7 +42,14 @@ function noDelay(): Delay {
 }
 
 export function newOwnStalls(): OwnStalls {
-  return { last: noDelay(), disk: noDelay(), writeSinceMs: undefined, writeTicks: 0, syncCount: 0 };
+  return {
+    last: noDelay(),
+    disk: noDelay(),
+    writeSinceMs: undefined,
+    writeTicks: 0,
+    diskShare: 0,
+    syncCount: 0,
+  };
 }
 
 export function newElectionTiming(): ElectionTiming {

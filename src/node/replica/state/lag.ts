@@ -36,6 +36,10 @@ export interface Lag {
   /** Its machine was much slower than a peer's in the last comparison, and in the last two. */
   wasSlower: boolean;
   isSlow: boolean;
+  /** The comparisons in a row in which its disk was saturated, and a quorum's were much faster. */
+  slowDiskCount: number;
+  /** A follower has asked this leader for its speed since the last comparison. */
+  wasCompared: boolean;
   /** The verdicts in a row that have found the replica lagging. */
   verdictCount: number;
   /** How many of the latest such verdicts in a row came while the replica was the leader. */
@@ -53,6 +57,8 @@ export function newLag(): Lag {
     isStuck: false,
     wasSlower: false,
     isSlow: false,
+    slowDiskCount: 0,
+    wasCompared: false,
     verdictCount: 0,
     ledCount: 0,
   };

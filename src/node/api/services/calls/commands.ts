@@ -73,10 +73,11 @@ export function writeParsed(
   method: Method,
   rawInput: unknown,
   input: unknown,
-  options: CallOptions,
+  given: CallOptions,
   resultHandler?: ResultHandler,
 ): Promise<unknown> {
   const { access, operation } = method;
+  const options = operation._isUrgent ? { ...given, _isUrgent: true } : given;
   const { directCalls } = access.owner;
   const key = validKey(operation, input);
   // A key is "drawn" if the schema may have generated it, say as a random default. A retry with the

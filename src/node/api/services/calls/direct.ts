@@ -17,7 +17,7 @@ import {
   takesDirectQueries,
 } from '../../../replica/index.ts';
 import type { HandleOptions, ReadOptions } from '../../../shared/index.ts';
-import { nowMs, restMs, retryingMs, writeProbe } from '../../../shared/index.ts';
+import { nowMs, restMs, writeProbe } from '../../../shared/index.ts';
 import { earlyRefusal, writeOnce } from '../../sessions/pending-writes.ts';
 import type { Api } from '../../state/context.ts';
 import type { Destination, ResultHandler } from '../../state/sessions.ts';
@@ -59,11 +59,8 @@ interface DirectRead extends DirectQuery {
 export function directOf(api: Api): Direct {
   const { replicas } = api;
   return {
-    refusalOf({ partitionId }, { timeoutMs, _isUrgent }) {
-      const partition = replicas.partitions.get(partitionId);
-      if (_isUrgent || partition?.proposals.admission?.refusal?.tick !== api.node.tickCount)
-        return undefined;
-      const refusal = earlyRefusal(api, partition, timeoutMs ?? retryingMs(api));
+    refusalOf({ partitionId }, options) {
+      const refusal = options._isUrgent ? undefined : earlyRefusal(api, partitionId, options);
       if (refusal !== undefined) writeProbe(api).fail(refusal);
       return refusal;
     },
