@@ -15,6 +15,7 @@ import {
   type PartitionId,
   type StateMachine,
 } from '../../src/index.ts';
+import type { Transport } from '../../src/ports/transport.ts';
 import type { Wal } from '../../src/ports/wal.ts';
 import { durableWal } from '../../src/wal/durable.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
@@ -25,35 +26,22 @@ import { answerParent } from './answering.ts';
 import { callRate } from './call-rate.ts';
 import { CallRecord } from './call-record.ts';
 import { ClosedLoop } from './closed-loop.ts';
-import { FrameNotebook } from './frame-notes.ts';
 import { transportOf } from './network-choice.ts';
-import type {
-  LoadRequest,
-  Mark,
-  NodeRequests,
-  OpenRequest,
-  TableProgress,
-  WalEngine,
-} from './node-requests.ts';
+import type { LoadRequest, Mark, NodeRequests, OpenRequest, WalEngine } from './node-requests.ts';
 import { OpenLoop } from './open-loop.ts';
-import { TableMachine, tableEntry } from './table-machine.ts';
 import { appliedPutCount, catchUpTaught, fillTaught, taughtCall, taughtMachine } from './taught.ts';
+import { watchedTransport } from './watched-transport.ts';
 
 /** Microseconds between two looks at what the processor does. */
 const profileMicros = 500;
-/** Entries of one write while the table is filled, and writes under way. */
-const fillBatchEntries = 500;
-const fillInFlight = 16;
-const fillTimeoutMs = 30_000;
+const checkpointTimeoutMs = 30_000;
 
 let node: KommanderNode | undefined;
 let loop: ClosedLoop | OpenLoop | undefined;
-let table: TableMachine | undefined;
-let tableWriteCount = 0;
-let openedMs = 0;
 let profiler: Session | undefined;
-let record = new CallRecord();
-const notebook = new FrameNotebook();
+const record = new CallRecord();
+/** Undefined with a worker. */
+let sentCounts: { frameCount: number; messageCount: number } | undefined;
 const applied = { entryCount: 0, dataBytes: 0 };
 let leaderChanges = 0;
 const warnings = new Map<string, number>();
@@ -70,34 +58,22 @@ answerParent<NodeRequests>({
       ? new OpenLoop(record, { perSecond: load.duePerSecond }, callOf(load))
       : new ClosedLoop(record, load.inFlight, callOf(load));
   },
-  startSteadyLoad({ perSecond, bytes }) {
-    record = new CallRecord();
-    loop = new OpenLoop(record, { perSecond }, () =>
-      opened().replicate(1, 'bench', nextTableEntry(bytes), { forward: false }),
-    );
-  },
   async stopLoad() {
     await must(loop, 'a load was started').stop();
   },
   mark,
   latencies: () => record.takeLatencies(),
-  fill: ({ entryCount }) => fill(entryCount),
   catchUpTaught: () => catchUpTaught(opened()),
   fillTaught: () => fillTaught(opened()),
-  checkpoint: async () => (await opened().checkpoint(1, { timeoutMs: fillTimeoutMs })).index,
   async checkpointEach(partitionIds) {
     const checkpoints = partitionIds.map(async (partitionId) => {
-      await opened().replicate(partitionId, 'bench', nextTableEntry(), {
-        timeoutMs: fillTimeoutMs,
+      await opened().replicate(partitionId, 'bench', new Uint8Array(64), {
+        timeoutMs: checkpointTimeoutMs,
       });
-      await opened().checkpoint(partitionId, { timeoutMs: fillTimeoutMs });
+      await opened().checkpoint(partitionId, { timeoutMs: checkpointTimeoutMs });
     });
     await Promise.all(checkpoints);
   },
-  tableProgress,
-  tableChecksum: () => openedTable().checksum(),
-  startFrameNotes: () => notebook.start(),
-  stopFrameNotes: () => notebook.stop(),
   startProfile,
   stopProfile: ({ file }) => stopProfile(file),
   async close() {
@@ -142,7 +118,7 @@ function walOf(engine: WalEngine, path: string): Wal {
 }
 
 async function open(request: OpenRequest): Promise<undefined> {
-  const { nodeId, members, partitions, wal, path, tableBytes, snapshotsFrom, network } = request;
+  const { nodeId, members, partitions, wal, path, network } = request;
   const machine = request.hasSnapshots ? snapshotMachine : () => countingMachine;
   const transport = transportOf(network);
   node = await openNode({
@@ -152,12 +128,9 @@ async function open(request: OpenRequest): Promise<undefined> {
     listen: request.listen,
     wal: walOf(wal, path),
     // A worker makes its own transport, which cannot be watched.
-    ...(request.hasWorker ? { worker: true, transport } : { transport: notebook.watch(transport) }),
+    ...(request.hasWorker ? { worker: true, transport } : { transport: counted(transport) }),
     discovery: staticDiscovery(members),
-    stateMachine: request.isTaught
-      ? taughtMachine
-      : () => (tableBytes > 0 ? newTable(tableBytes) : machine()),
-    snapshotsFrom,
+    stateMachine: request.isTaught ? taughtMachine : machine,
     logger: noteEvent,
     listeners: {
       leaderChanged({ partitionId, leader }) {
@@ -165,7 +138,16 @@ async function open(request: OpenRequest): Promise<undefined> {
       },
     },
   });
-  openedMs = performance.now();
+}
+
+function counted(transport: Transport): Transport {
+  const counts = { frameCount: 0, messageCount: 0 };
+  sentCounts = counts;
+  return watchedTransport(transport, (way, { frame }) => {
+    if (way !== 'sent') return;
+    counts.frameCount += 1;
+    counts.messageCount += frame.items.length;
+  });
 }
 
 /** Looks at every entry, as any state machine does, and keeps none. */
@@ -217,44 +199,12 @@ function mark(): Mark {
     wal: opened().status({ limit: 0 }).wal,
     completedCount: record.completedCount,
     appliedCount: applied.entryCount + appliedPutCount(),
-    ...notebook.sentCounts,
+    ...sentCounts,
     failures: Object.fromEntries(record.failures),
     warnings: Object.fromEntries(warnings),
     leaderChanges,
   };
   return figures;
-}
-
-function newTable(byteLength: number): TableMachine {
-  table = new TableMachine(byteLength);
-  return table;
-}
-
-function nextTableEntry(byteLength?: number): Uint8Array {
-  tableWriteCount += 1;
-  return tableEntry(tableWriteCount, byteLength);
-}
-
-async function fill(entryCount: number): Promise<undefined> {
-  let leftCount = entryCount;
-  const write = async (): Promise<void> => {
-    while (leftCount > 0) {
-      const length = Math.min(leftCount, fillBatchEntries);
-      leftCount -= length;
-      const inputs = Array.from({ length }, () => ({ type: 'bench', data: nextTableEntry() }));
-      await opened().replicate(1, inputs, { forward: false, timeoutMs: fillTimeoutMs });
-    }
-  };
-  await Promise.all(Array.from({ length: fillInFlight }, write));
-}
-
-function tableProgress(): TableProgress {
-  const { partitions, timerLatenessMsMax } = opened().status();
-  const partition = partitions.find(({ partitionId }) => partitionId === 1);
-  const { lastApplied, compactedIndex } = must(partition, 'there is a partition 1');
-  const { byteLength, appliedCount, restores } = openedTable();
-  const places = { lastApplied, compactedIndex, tableBytes: byteLength, appliedCount, restores };
-  return { atMs: performance.now(), openedMs, ...places, timerLatenessMsMax };
 }
 
 async function startProfile(): Promise<undefined> {
@@ -270,10 +220,6 @@ async function stopProfile(file: string): Promise<undefined> {
   const { profile } = await session.post('Profiler.stop');
   session.disconnect();
   await writeFile(file, JSON.stringify(profile));
-}
-
-function openedTable(): TableMachine {
-  return must(table, 'the node has a table');
 }
 
 function opened(): KommanderNode {

@@ -127,8 +127,6 @@ export interface ClusterOptions {
   readonly wal: WalEngine;
   /** Each node has its store in a directory below. */
   readonly directory: string;
-  /** Bytes of the table that each state machine keeps; none, and no snapshots, by default. */
-  readonly tableBytes?: number;
   /** Whether machines without a table have a small snapshot. */
   readonly hasSnapshots?: boolean;
   /** Whether the machines are those of `taught.ts`. */
@@ -137,7 +135,6 @@ export interface ClusterOptions {
   readonly roundTripMs?: number;
   /** The option `worker` of the nodes. */
   readonly hasWorker?: boolean;
-  readonly snapshotsFrom?: 'leader' | 'followers';
   /** The nodes' transport (default: socket), and how they authenticate (default: not at all). */
   readonly transport?: TransportKind;
   readonly security?: SecurityKind;
@@ -179,15 +176,15 @@ async function tryStart(options: ClusterOptions): Promise<Cluster> {
   const links = await Promise.all(delayed.map((listen) => delayingLink(listen, roundTripMs)));
   const endpoints = listens.map((listen, at) => links[at]?.endpoint ?? listen);
   const members = Object.fromEntries(nodeIds.map((nodeId, at) => [nodeId, endpoints[at] ?? '']));
-  const { partitions, wal, directory, tableBytes = 0, hasSnapshots = false } = options;
-  const { snapshotsFrom = 'leader', transport = 'socket', hasWorker = false } = options;
+  const { partitions, wal, directory, hasSnapshots = false } = options;
+  const { transport = 'socket', hasWorker = false } = options;
   const security = await securityOf(options.security ?? 'none', { directory, nodes: nodeIds });
   const nodes = nodeIds.map((nodeId) => new NodeProcess(nodeId, false, options.entry));
   const open = async (node: NodeProcess): Promise<void> => {
     const { nodeId } = node;
     const path = join(directory, nodeId);
     const network = { transport, security: security(nodeId) };
-    const request = { nodeId, members, partitions, wal, path, tableBytes, snapshotsFrom, network };
+    const request = { nodeId, members, partitions, wal, path, network };
     const listen = must(listens[nodeIds.indexOf(nodeId)], 'a node is a member');
     await node.ask('open', { ...request, listen, hasSnapshots, isTaught, hasWorker });
   };

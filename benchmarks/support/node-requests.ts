@@ -1,13 +1,11 @@
 // What the benchmark asks of the node processes that it starts, and what they answer: plain values
 // that travel over the channel between a process and its child. One request has one answer.
 
-import type { Endpoint, LogIndex, NodeId, PartitionId, WalStats } from '../../src/index.ts';
+import type { Endpoint, NodeId, PartitionId, WalStats } from '../../src/index.ts';
 import type { RateRequest } from './call-rate.ts';
 import type { Case } from './candidate.ts';
-import type { FrameNotes } from './frame-notes.ts';
 import type { Latencies } from './latencies.ts';
 import type { NetworkChoice } from './network-choice.ts';
-import type { TableRestore } from './table-machine.ts';
 
 /** `default` is the engine that the release gives a new directory. */
 export const walEngines = ['default', 'rocksdb', 'segment', 'sqlite', 'memory'] as const;
@@ -22,17 +20,11 @@ export interface OpenRequest {
   readonly wal: WalEngine;
   /** Directory of the log store; not used by `memory`. */
   readonly path: string;
-  /**
-   * Bytes of the table that a partition's state machine keeps; 0: it keeps nothing and has no
-   * snapshot.
-   */
-  readonly tableBytes: number;
-  /** Whether machines without a table have a small snapshot. */
+  /** Whether the machines have a small snapshot. */
   readonly hasSnapshots: boolean;
   /** Whether the machines are those of `taught.ts`. */
   readonly isTaught: boolean;
   readonly hasWorker: boolean;
-  readonly snapshotsFrom: 'leader' | 'followers';
   readonly network: NetworkChoice;
 }
 
@@ -62,7 +54,7 @@ export interface Mark {
   /** Frames that it sent, and the items in them; not known with a worker. */
   readonly frameCount?: number;
   readonly messageCount?: number;
-  /** Entries that its state machines were given, unless they keep a table. */
+  /** Entries that its state machines were given. */
   readonly appliedCount: number;
   /** Calls of its loads that were answered. */
   readonly completedCount: number;
@@ -72,20 +64,6 @@ export interface Mark {
   readonly warnings: Readonly<Record<string, number>>;
   /** Times that a leader became known for an application partition. */
   readonly leaderChanges: number;
-}
-
-/** How far partition 1, with its table, is. Times are of the process's own clock. */
-export interface TableProgress {
-  readonly atMs: number;
-  readonly openedMs: number;
-  readonly lastApplied: LogIndex;
-  readonly compactedIndex: LogIndex;
-  readonly tableBytes: number;
-  /** Entries that the machine was given since this node opened. */
-  readonly appliedCount: number;
-  readonly restores: readonly TableRestore[];
-  /** The longest that the node's timer was late, since it opened. */
-  readonly timerLatenessMsMax: number;
 }
 
 /** Name of a request: what it brings, what comes back. */
@@ -100,32 +78,14 @@ export interface NodeRequests {
   };
   callRate: { readonly request: RateRequest; readonly reply: number };
   startLoad: { readonly request: LoadRequest; readonly reply: undefined };
-  /**
-   * Writes entries of so many bytes to the table of partition 1 at a steady rate; calls are counted
-   * again.
-   */
-  startSteadyLoad: {
-    readonly request: { readonly perSecond: number; readonly bytes: number };
-    readonly reply: undefined;
-  };
   /** Resolves when the last call is answered. */
   stopLoad: { readonly request: undefined; readonly reply: undefined };
   mark: { readonly request: undefined; readonly reply: Mark };
   latencies: { readonly request: undefined; readonly reply: Latencies };
-  /** Writes so many entries to the table of partition 1, as fast as it can. */
-  fill: { readonly request: { readonly entryCount: number }; readonly reply: undefined };
   catchUpTaught: { readonly request: undefined; readonly reply: undefined };
   fillTaught: { readonly request: undefined; readonly reply: undefined };
-  /** Makes a checkpoint of partition 1; the answer is its index. */
-  checkpoint: { readonly request: undefined; readonly reply: LogIndex };
   /** Writes an entry to each of these partitions, and makes a checkpoint of it. */
   checkpointEach: { readonly request: readonly PartitionId[]; readonly reply: undefined };
-  tableProgress: { readonly request: undefined; readonly reply: TableProgress };
-  /** Equal for equal tables. */
-  tableChecksum: { readonly request: undefined; readonly reply: number };
-  /** Notes from now on which frames are sent and received; the node need not be open yet. */
-  startFrameNotes: { readonly request: undefined; readonly reply: undefined };
-  stopFrameNotes: { readonly request: undefined; readonly reply: FrameNotes };
   startProfile: { readonly request: undefined; readonly reply: undefined };
   /** Writes what the processor did since `startProfile` to a file. */
   stopProfile: { readonly request: { readonly file: string }; readonly reply: undefined };

@@ -22,9 +22,9 @@ export function watchedTransport(
     open: (context) =>
       transport.open({
         ...context,
-        receive(peer, lane, frame) {
+        receive(peer, lane, frame, sender) {
           onFrame('received', { peer, lane, frame });
-          context.receive(peer, lane, frame);
+          context.receive(peer, lane, frame, sender);
         },
       }),
     setPeer: (peer, endpoint) => transport.setPeer(peer, endpoint),
