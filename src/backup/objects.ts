@@ -154,15 +154,6 @@ export function getRecord(objects: Objects, sequence: number): Promise<BackupRec
   return getObject(objects, recordName(sequence), recordCodec);
 }
 
-/** Undefined if the store has no backup. */
-export async function newestRecord(objects: Objects): Promise<BackupRecord | undefined> {
-  for await (const name of namesIn(objects, recordsPrefix, { limit: 8 })) {
-    const sequence = sequenceIn(name);
-    if (sequence !== undefined) return getRecord(objects, sequence);
-  }
-  return undefined;
-}
-
 /** The newest record that can be read, and the damaged ones after it. */
 export interface IntactRecord {
   readonly record: BackupRecord;
@@ -171,7 +162,8 @@ export interface IntactRecord {
 }
 
 /**
- * As `newestRecord`, but skips damaged ones, such as the last files of an interrupted copy.
+ * Skips damaged records, such as the last files of an interrupted copy.
+ * @returns undefined if the store has no backup
  * @throws the error of the newest record, if none can be read
  */
 export async function newestSound(objects: Objects): Promise<IntactRecord | undefined> {

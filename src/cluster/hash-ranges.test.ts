@@ -10,16 +10,23 @@ import { keyRoutings } from '../base/node-limits.ts';
 import {
   brokenRuleOf,
   evenRanges,
+  type HashRange,
   hashEnd,
   hashOfBytes,
   hashOfKey,
+  type KeyRouting,
   partitionOfHash,
-  partitionOfKey,
   prefixOf,
 } from './hash-ranges.ts';
 
 const hashes = fc.oneof(fc.nat(0xffff_ffff), fc.constantFrom(0, 1, 0x7fff_ffff, 0xffff_ffff));
 const counts = fc.oneof(fc.integer({ min: 1, max: 64 }), fc.integer({ min: 1, max: 65_535 }));
+
+const partitionOfKey = (
+  ranges: readonly HashRange[],
+  key: string | Uint8Array,
+  routing?: KeyRouting,
+) => partitionOfHash(ranges, hashOfKey(key, routing));
 
 test('the hash of a key is xxHash32 with seed 0, for ever', () => {
   const golden: [string, number][] = [

@@ -124,15 +124,6 @@ export function partitionOfHash(ranges: readonly HashRange[], hash: number): Par
   );
 }
 
-/** The owner of a key. Text is hashed as UTF-8. */
-export function partitionOfKey(
-  ranges: readonly HashRange[],
-  key: string | Uint8Array,
-  routing: KeyRouting = 'key',
-): PartitionId {
-  return partitionOfHash(ranges, hashOfKey(key, routing));
-}
-
 /** A split hashes every key, and allocating a buffer per key would take most of its time. */
 const scratch = new Uint8Array(256);
 

@@ -2,12 +2,11 @@
 // Slow: a real process parses many megabytes.
 
 import assert from 'node:assert/strict';
-import { spawn } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
-import { once } from 'node:events';
 import { globSync } from 'node:fs';
 import { test } from 'node:test';
 import { packValue, unpackValue } from '../../src/client/protocol/values.ts';
+import { NodeProcess } from '../support/node-process.ts';
 import { read, root } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -62,23 +61,19 @@ test('a server with a heap of 128 MiB', async (t) => {
     `127.0.0.1:${peerPort}`,
   ];
   const serve = ['dist/server/main.js', 'serve', '--machines', 'test/fixtures/wide-services.ts'];
-  const child = spawn(process.execPath, ['--max-old-space-size=128', ...serve, ...flags], {
+  await using server = new NodeProcess(serve, {
+    command: [process.execPath, '--max-old-space-size=128'],
+    t,
+    flags,
     cwd: root,
-    stdio: ['ignore', 'ignore', 'pipe'],
   });
-  let log = '';
-  child.stderr.on('data', (text) => (log = `${log}${text}`.slice(-3_000)));
-  const exited = once(child, 'exit');
-  await using _ = {
-    async [Symbol.asyncDispose]() {
-      child.kill('SIGKILL');
-      await exited;
-    },
-  };
   async function send(path: string, body: string, method = 'POST'): Promise<string> {
     const headers = { 'content-type': 'application/json' };
     const answer = await fetch(`http://127.0.0.1:${port}${path}`, { method, headers, body }).catch(
-      (cause: unknown) => assert.fail(new Error(`${path} ${body.slice(0, 80)}\n${log}`, { cause })),
+      (cause: unknown) =>
+        assert.fail(
+          new Error(`${path} ${body.slice(0, 80)}\n${server.stderr.slice(-3_000)}`, { cause }),
+        ),
     );
     return `${answer.status} ${await answer.text()}`;
   }
@@ -91,7 +86,9 @@ test('a server with a heap of 128 MiB', async (t) => {
   });
   const call = (name: string, input: unknown) =>
     send('/v1/services', JSON.stringify(callOf(name, input)));
-  await untilPasses(async () => child.exitCode ?? assert.match(await call('valibot', []), /^200/));
+  await untilPasses(
+    async () => server.child.exitCode ?? assert.match(await call('valibot', []), /^200/),
+  );
 
   await t.test('gives wide valid inputs to their commands unchanged', async () => {
     const line = () => Object.fromEntries(Array.from('abcdefghij', (name, at) => [name, at]));

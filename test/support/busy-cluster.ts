@@ -19,7 +19,7 @@ export async function busyCluster(
   for (const { disk, nodeId } of cluster.seats.values())
     disk.latencyMs = nodeId === cluster.nodeIds.at(-1) ? 2 : 1;
   await cluster.run(500 - (cluster.time.monotonicMs() % 500) + 1);
-  await write(cluster, busyCount);
+  await timedWrites(cluster, busyCount);
   return cluster;
 }
 
@@ -29,7 +29,7 @@ export async function timed(cluster: NodeCluster, calls: () => Promise<unknown>)
   return await cluster.drive(calls().then(() => cluster.time.monotonicMs() - startMs));
 }
 
-export function write(
+export function timedWrites(
   cluster: NodeCluster,
   count: number,
   nodeId = 'a',
@@ -40,7 +40,7 @@ export function write(
   });
 }
 
-export function read(cluster: NodeCluster, count: number, nodeId = 'a'): Promise<number> {
+export function timedReads(cluster: NodeCluster, count: number, nodeId = 'a'): Promise<number> {
   return timed(cluster, async () => {
     for (let i = 0; i < count; i++) await cluster.node(nodeId).read(1);
   });

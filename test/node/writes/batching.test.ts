@@ -7,15 +7,15 @@ import {
   busyCount,
   countsOf,
   listen,
-  read,
   timed,
-  write,
+  timedReads,
+  timedWrites,
 } from '../../support/busy-cluster.ts';
 
 test('the slower follower of a busy leader gets batches, and all has arrived soon after the last write (slow)', async () => {
   await using cluster = await busyCluster();
   const sent = listen(cluster, 'appendEntries');
-  assert.equal(await write(cluster, 60), 60);
+  assert.equal(await timedWrites(cluster, 60), 60);
   assert.deepEqual(countsOf(sent), [60, 3]);
   const commitIndexes = sent.b?.map((each) => 'leaderCommit' in each && each.leaderCommit);
   assert.equal(new Set(commitIndexes).size, 60, 'every append has the true commit index');
@@ -25,14 +25,14 @@ test('the slower follower of a busy leader gets batches, and all has arrived soo
 
 test('a busy leader goes on batching after one pause, but not when it writes slowly (slow)', async () => {
   await using cluster = await busyCluster();
-  await write(cluster, 60);
+  await timedWrites(cluster, 60);
   await cluster.run(20);
   const sent = listen(cluster, 'appendEntries');
-  await write(cluster, 10);
+  await timedWrites(cluster, 10);
   assert.deepEqual(countsOf(sent), [10, 1]);
   for (let i = 0; i < 3; i++) {
     await cluster.run(20);
-    await write(cluster, 1);
+    await timedWrites(cluster, 1);
   }
   await cluster.run(4);
   assert.equal(cluster.journal('c').entries.length, busyCount + 60 + 10 + 3);
@@ -41,23 +41,23 @@ test('a busy leader goes on batching after one pause, but not when it writes slo
 test('two of four followers get every append (slow)', async () => {
   await using cluster = await busyCluster(5);
   const sent = listen(cluster, 'appendEntries');
-  assert.equal(await write(cluster, 60), 60);
+  assert.equal(await timedWrites(cluster, 60), 60);
   assert.deepEqual(countsOf(sent), [60, 60, 3, 3]);
 });
 
 test('when the quicker follower falls silent, one write waits 10 ms at most for the other (slow)', async () => {
   await using cluster = await busyCluster();
   cluster.isolate(['b'], 'drop');
-  assert.ok((await write(cluster, 1)) <= 10 + 2 * 2);
-  assert.equal(await write(cluster, 60), 60 * 2);
+  assert.ok((await timedWrites(cluster, 1)) <= 10 + 2 * 2);
+  assert.equal(await timedWrites(cluster, 60), 60 * 2);
 });
 
 test('a follower that has become the quicker one gets every append after the next batch (slow)', async () => {
   await using cluster = await busyCluster();
   cluster.seat('b').disk.latencyMs = 3;
   cluster.seat('c').disk.latencyMs = 1;
-  await write(cluster, 10);
-  assert.equal(await write(cluster, 20), 20);
+  await timedWrites(cluster, 10);
+  assert.equal(await timedWrites(cluster, 20), 20);
 });
 
 test('a batch is no larger than an append may be, or than the window (slow)', async () => {
@@ -80,11 +80,11 @@ test('a transfer of leadership does not wait for a batch (slow)', async () => {
 test('the reads of a tick ask one follower after the first, and the other if that one is silent (slow)', async () => {
   await using cluster = await busyCluster();
   const sent = listen(cluster, 'heartbeat');
-  await read(cluster, 10);
+  await timedReads(cluster, 10);
   assert.deepEqual(countsOf(sent), [10, 1]);
   cluster.isolate(['b'], 'drop');
-  assert.ok((await read(cluster, 1)) <= 10);
-  assert.equal(await read(cluster, 10), 0);
+  assert.ok((await timedReads(cluster, 1)) <= 10);
+  assert.equal(await timedReads(cluster, 10), 0);
   cluster.isolate(['c'], 'drop');
   await cluster.driveFailure(cluster.node('a').read(1, { timeoutMs: 100 }));
 });

@@ -10,7 +10,7 @@ import {
   scheduleTurn,
 } from '../../../src/node/replica/turns.ts';
 import { virtualClock } from '../../../src/testing/virtual-clock.ts';
-import { busyCluster, timed, write } from '../../support/busy-cluster.ts';
+import { busyCluster, timed, timedWrites } from '../../support/busy-cluster.ts';
 import { layersOf } from '../../support/layers.ts';
 import { text } from '../../support/node-cluster.ts';
 
@@ -74,7 +74,7 @@ test('the event loop gets a turn after a bounded number of hurried ones', async 
 
 test('callers that join a single one share their syncs again (slow)', async () => {
   await using cluster = await busyCluster(3);
-  await write(cluster, 20);
+  await timedWrites(cluster, 20);
   const { disk } = cluster.seats.get('a') ?? assert.fail();
   const before = disk.syncCount;
   const caller = async (): Promise<void> => {

@@ -6,7 +6,6 @@
 // mishap that passes leaves no gap.
 
 import { recordsPrefix } from '../../../src/backup/format.ts';
-import { newestRecord } from '../../../src/backup/objects.ts';
 import { mergeLimits } from '../../../src/backup/record-merges.ts';
 import { spanAt } from '../../../src/backup/spans.ts';
 import { messageOf } from '../../../src/base/thrown.ts';
@@ -16,6 +15,7 @@ import type { KeyValueMachine } from '../../../src/testing/simulation/clients/ke
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import { memoryStore } from '../../support/memory-store.ts';
 import { type Model, type ModelProcess, type ModelRun, within } from './support/model.ts';
+import { newestRecord } from './support/newest-record.ts';
 import { checkRestore, objectsOf, type Stored, type Write, writing } from './support/restores.ts';
 import { runTwin } from './support/twin.ts';
 

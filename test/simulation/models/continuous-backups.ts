@@ -4,13 +4,13 @@
 // the backup must have caught up.
 
 import { gapMsMin, recordsPrefix, stateName } from '../../../src/backup/format.ts';
-import { newestRecord } from '../../../src/backup/objects.ts';
 import { continuousSource, findCut } from '../../../src/offline/backup/continuous-source.ts';
 import { checkSpans } from '../../../src/offline/backup/restorable-times.ts';
 import type { KeyValueMachine } from '../../../src/testing/simulation/clients/key-value-workload.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import { memoryStore } from '../../support/memory-store.ts';
 import type { Model, ModelProcess, ModelRun } from './support/model.ts';
+import { newestRecord } from './support/newest-record.ts';
 import { checkRestore, objectsOf, type Write, writing } from './support/restores.ts';
 
 const counters = {

@@ -3,7 +3,6 @@
 // older ones. When its node says that entries are missing, it does what the error advises. In
 // some runs its listener throws, it also writes to partition 0, or it has a continuous backup.
 
-import { newestRecord } from '../../../src/backup/objects.ts';
 import { isKommanderError } from '../../../src/base/errors.ts';
 import type { NodeOptions } from '../../../src/node/shared/api/options.ts';
 import { continuousSource, findCut } from '../../../src/offline/backup/continuous-source.ts';
@@ -15,6 +14,7 @@ import { profiles } from '../../../src/testing/simulation/plan/profiles.ts';
 import { memoryStore } from '../../support/memory-store.ts';
 import { type Model, type ModelProcess, type ModelRun, within } from './support/model.ts';
 import { answerOf } from './support/model-run.ts';
+import { newestRecord } from './support/newest-record.ts';
 import { objectsOf } from './support/restores.ts';
 
 const counters = {

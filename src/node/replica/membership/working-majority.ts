@@ -8,7 +8,7 @@
 import type { NodeId } from '../../../ports/transport.ts';
 import type { ConfChange } from '../../../raft/conf-change.ts';
 import { changedConfState } from '../../../raft/membership.ts';
-import { quorumSize } from '../../../raft/quorum.ts';
+import { isMajority, quorumSize } from '../../../raft/quorum.ts';
 import { propose } from '../../../raft/raft.ts';
 import { EntryKind, proposedEntry, type ReplicaId } from '../../../raft/types.ts';
 import { hasContact, nodesOf } from '../../peers/index.ts';
@@ -48,7 +48,7 @@ export function probeVoters(
     (raft.progress.get(id)?.matchIndex ?? Infinity) >= probe.index &&
     (id === raft.id || hasContact(peers, peers.nodeIds.get(id) ?? ''));
   const works = (id: ReplicaId): boolean => stores(id) && probe.applying.has(id);
-  if (isMajority(after, works)) return [];
+  if (hasMajority(after, works)) return [];
   for (const id of new Set([...before, ...after].filter(stores)))
     ask(replicas, partition, probe, id);
 
@@ -56,18 +56,18 @@ export function probeVoters(
   probe.verdictTick ??= node.tickCount + settings.electionTicks / 2;
   if (node.tickCount < probe.verdictTick) return undefined;
   // If most voters are behind with applying already, the removal of a sick one makes nothing worse.
-  const isNoLoss = !isMajority(before, works) && !removed.some(works);
+  const isNoLoss = !hasMajority(before, works) && !removed.some(works);
   const counts = (id: ReplicaId): boolean =>
     works(id) || (isNoLoss && before.includes(id) && stores(id));
-  if (isMajority(after, counts)) return [];
+  if (hasMajority(after, counts)) return [];
   return after.filter((id) => !counts(id)).map((id) => nodesOf(peers, [id])[0] ?? `replica ${id}`);
 }
 
 /**
  * The old half of a joint configuration commits the probe's entry, so each half is judged alone.
  */
-function isMajority(voters: readonly ReplicaId[], counts: (id: ReplicaId) => boolean): boolean {
-  return voters.filter(counts).length >= quorumSize(voters.length);
+function hasMajority(voters: readonly ReplicaId[], counts: (id: ReplicaId) => boolean): boolean {
+  return isMajority(voters.filter(counts).length, voters);
 }
 
 /** Undefined during a transfer of the leadership, when nothing can be appended. */
