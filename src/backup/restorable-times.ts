@@ -2,7 +2,7 @@
 // numbered records with log entries and cuts (recovery points). The newest record, the head, lists
 // the restorable cuts as spans (unbroken series). But objects may have vanished since, for example
 // through a lifecycle rule of the bucket. This file subtracts the cuts that need such an object,
-// and reads little besides listings and layouts (docs/internals/backups.md#listed-times).
+// and reads little besides listings and layouts. So only `backup check` finds a corrupt byte.
 //
 // A cut needs its record's layout (an object that lists the partition map and the bases), the
 // pieces (chunks) of each base (a full copy of a partition), and all records since those bases. So:

@@ -6,7 +6,7 @@
 // bound on undo data or sorts. So memory is used only while all commands are small: they change few
 // pages (`tryAdd`), and run no statement that may need much temporary data (`isSmall`). The setting
 // cannot change within a transaction, so if a command proves large, its transaction is rolled back
-// and runs again with files (docs/internals/state-machines.md#memory).
+// and runs again with files. Outcomes do not depend on the setting, so each replica decides alone.
 
 import type { DatabaseSync } from 'node:sqlite';
 import { doubled } from '../base/backoff.ts';

@@ -1,6 +1,5 @@
 // The course of every accident: nobody names its cause; it happens; everybody names it; the printed
-// next step is taken; nobody names it any more, and every acknowledged write is there. See
-// docs/internals/testing.md#accidents.
+// next step is taken; nobody names it any more, and every acknowledged write is there.
 
 import assert from 'node:assert/strict';
 import { appendFileSync, writeFileSync } from 'node:fs';

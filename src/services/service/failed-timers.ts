@@ -2,6 +2,7 @@
 // error. A failed timer stays in the table of timers, but is never due. So it moves and migrates
 // like the others, and a command that sets or cancels it leaves nothing to retry. The error's text
 // may differ between replicas, so it stays out of the state: each replica remembers its own.
+// A retry names the id of the failure, so that repeating it does nothing.
 
 import { createHash } from 'node:crypto';
 import { must } from '../../base/assert.ts';

@@ -5,7 +5,8 @@
 // base's snapshot records that doubt across restarts.
 //
 // There is no doubt if the store reports an index that none of its former states had. A note in the
-// node's metadata keeps that index, with the name of the snapshot.
+// node's metadata keeps that index, with the name of the snapshot. Nor is there any for the
+// database of a service, which is durable when its restore ends.
 
 import { utf8Bytes, utf8Text } from '../../../base/bytes.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
