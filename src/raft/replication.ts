@@ -166,11 +166,7 @@ export function handleAppendEntriesResponse(
   message: AppendEntriesResponse,
 ): void {
   assert(state.role === Role.leader, 'only a leader counts acknowledgements');
-  const progress = state.progress.get(message.from);
-  if (progress === undefined) {
-    state.config.trace?.({ type: 'ignored', message, reason: 'unknownPeer' });
-    return;
-  }
+  const progress = must(state.progress.get(message.from), 'only members are heard');
   progress.isRecentlyActive = true;
   if (!message.rejected && message.index > state.log.lastIndex) {
     // No peer can have stored more than the leader sent. One that claims to is faulty and must not
@@ -262,11 +258,7 @@ export function tryAdvanceCommitIndex(state: RaftState): boolean {
 }
 
 export function handleHeartbeatResponse(state: RaftState, message: HeartbeatResponse): void {
-  const progress = state.progress.get(message.from);
-  if (progress === undefined) {
-    state.config.trace?.({ type: 'ignored', message, reason: 'unknownPeer' });
-    return;
-  }
+  const progress = must(state.progress.get(message.from), 'only members are heard');
   progress.isRecentlyActive = true;
   progress.isPaused = false;
   // The peer is reachable, so lost entries can be sent again. An empty append is enough to end a
