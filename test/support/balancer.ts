@@ -8,9 +8,9 @@ import type { TestContext } from 'node:test';
 export interface Balancer {
   readonly url: string;
   /** The URLs for the next connections; the last one repeats. `silent` never answers. */
-  routeTo(...urls: string[]): void;
+  readonly routeTo: (...urls: string[]) => void;
   /** The open connections carry nothing more, and nobody is told. */
-  silenceConnections(): void;
+  readonly silenceConnections: () => void;
 }
 
 export async function openBalancer(t: TestContext, ...firstUrls: string[]): Promise<Balancer> {
@@ -31,10 +31,10 @@ export async function openBalancer(t: TestContext, ...firstUrls: string[]): Prom
   });
   return {
     url: `http://127.0.0.1:${(server.address() as AddressInfo).port}`,
-    routeTo(...next) {
+    routeTo: (...next) => {
       urls = next;
     },
-    silenceConnections() {
+    silenceConnections: () => {
       for (const socket of sockets) socket.unpipe();
     },
   };

@@ -88,7 +88,9 @@ export async function request(
     for (let count = 0; count < reconnectsMax && !searchEnd.aborted; count++) {
       const url = must(urls[count % urls.length], 'a target has an address');
       closeIdleConnections();
-      if (await isOk(target, `${url}/readyz`, searchEnd)) return yield url;
+      if (!(await isOk(target, `${url}/readyz`, searchEnd))) continue;
+      yield url;
+      return;
     }
   }
   for await (const url of candidates()) {

@@ -19,7 +19,7 @@ const after =
   (sent) =>
     new Promise((resolve, reject) => {
       setTimeout(() => resolve(step(sent)), delayMs);
-      sent.init.signal?.addEventListener('abort', () => reject(sent.init.signal?.reason));
+      sent.init.signal?.addEventListener('abort', () => reject(sent.init.signal?.reason as Error));
     });
 const silent = after(1e9, written);
 

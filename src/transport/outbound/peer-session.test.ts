@@ -85,7 +85,8 @@ test('when all addresses of a name fail, the reason names each failure', async (
   ];
   const lookup: LookupFunction = (_name, _options, found) => setImmediate(found, null, both);
   const endpoint = `localhost:${(await freePorts(1))[0]}`;
-  const target = { peer: 'b', endpoint, addresses: { lookupWith: (_) => lookup } as PeerAddresses };
+  const addresses: Partial<PeerAddresses> = { lookupWith: () => lookup };
+  const target = { peer: 'b', endpoint, addresses: addresses as PeerAddresses };
   const reason = await new Promise<string>((onLost) => {
     openPeerSession(node, target, { onConnected() {}, onRefused() {}, onGoAway() {}, onLost });
   });

@@ -63,12 +63,12 @@ test('a follower that has become the quicker one gets every append after the nex
 test('a batch is no larger than an append may be, or than the window (slow)', async () => {
   await using small = await busyCluster(3, { appendBytesMax: 1_024 });
   const sent = listen(small, 'appendEntries');
-  await write(small, 20, 'a', 'x'.repeat(300));
+  await timedWrites(small, 20, 'a', 'x'.repeat(300));
   // The first batch has the short entries from before.
   const counts = sent.c?.slice(1).map((each) => ('entries' in each ? each.entries.length : 0));
   assert.equal(Math.max(...(counts ?? [])), 3);
   await using narrow = await busyCluster(3, { inflightMessagesMax: 2 });
-  assert.equal(await write(narrow, 20), 20);
+  assert.equal(await timedWrites(narrow, 20), 20);
   assert.ok(narrow.journal('c').entries.length >= busyCount + 20 - 8);
 });
 

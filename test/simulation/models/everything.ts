@@ -3,7 +3,7 @@
 // two partitions that own none of the keys in use.
 
 import { assert, must } from '../../../src/base/assert.ts';
-import { evenRanges, partitionOfKey } from '../../../src/cluster/hash-ranges.ts';
+import { evenRanges, hashOfKey, partitionOfHash } from '../../../src/cluster/hash-ranges.ts';
 import type { CommittedEntry, StateMachine } from '../../../src/ports/state-machine.ts';
 import { recipeMachine } from '../../../src/recipes/index.ts';
 import { oneOf, randomStreamOf } from '../../../src/testing/simulation/plan/options.ts';
@@ -88,7 +88,8 @@ function partOf(run: ModelRun, name: string): ModelRun {
     count: (counter) => run.count(name in models ? `${name}.${counter}` : counter),
     key(number) {
       for (let key = `${name}${number}`; ; key += '+')
-        if (partitionOfKey(ranges, key, nodeSettings.keyRouting) > fixedIds.length) return key;
+        if (partitionOfHash(ranges, hashOfKey(key, nodeSettings.keyRouting)) > fixedIds.length)
+          return key;
     },
   };
   return Object.setPrototypeOf(own, run) as ModelRun;
