@@ -140,6 +140,8 @@ export interface BatchRunner {
 export interface BatchPart {
   /** Its position in the request. */
   readonly position: number;
+  /** How long its caller waits, if the request says so. */
+  readonly timeoutMs: number | undefined;
   /** How many requests it counts as; at first 1. @see countAs */
   requestCount: number;
 }

@@ -10,7 +10,7 @@
 import { createHash } from 'node:crypto';
 import { clientKeyPrefix } from '../base/client-keys.ts';
 import { invalidArgument, KommanderError } from '../base/errors.ts';
-import type { Operation } from '../client/protocol/batch.ts';
+import { type Operation, timeoutHeader } from '../client/protocol/batch.ts';
 import { parseInteger, type RouteContext } from '../net/index.ts';
 import type { HandleOptions, WriteOptions } from '../node/shared/api/calls.ts';
 import type { KommanderNode } from '../node/shared/api/node.ts';
@@ -27,6 +27,9 @@ export const writeTimeoutMs = 5_000;
  * for the client, and half for the network and the node's own attempts.
  */
 export const sessionMsMin: number = 4 * writeTimeoutMs;
+
+/** The part of a caller's time that is left for the network and for busy event loops. */
+const transitMs = 250;
 
 const wholeNumbers = { min: 0, max: Number.MAX_SAFE_INTEGER };
 /** A string of RFC 8941 §3.3.3. */
@@ -65,7 +68,17 @@ export function parseIdempotency(
       'a sequence or an age needs the header Idempotency-Key; has a proxy removed it?';
     throw invalidArgument('idempotency-key', message);
   }
-  return idempotentWriteOptions({ idempotencyKey: keyIn(keyHeader), sequence, ageMs }, served);
+  return idempotentWriteOptions(
+    { idempotencyKey: keyIn(keyHeader), sequence, ageMs },
+    served,
+    callerTimeoutsMs(headers)[0],
+  );
+}
+
+/** How long the caller waits for each operation. It is a hint, so what is invalid is ignored. */
+export function callerTimeoutsMs(headers: RouteContext['headers']): (number | undefined)[] {
+  const texts = headers[timeoutHeader]?.toString().split(',') ?? [];
+  return texts.map((text) => (Number(text) > 0 ? Number(text) : undefined));
 }
 
 /**
@@ -77,6 +90,7 @@ export function parseIdempotency(
 export function idempotentWriteOptions(
   { idempotencyKey, sequence = 0, ageMs }: Pick<Operation, 'idempotencyKey' | 'sequence' | 'ageMs'>,
   { node, sessionMs }: SessionSettings,
+  callerTimeoutMs?: number,
 ): HandleOptions {
   if (idempotencyKey === undefined) return {};
   if (ageMs !== undefined && ageMs > sessionMs / 2) {
@@ -91,8 +105,11 @@ export function idempotentWriteOptions(
   // too. A key that our client has generated is no older than its call, so the check above shows
   // that it is still remembered.
   const waitedMs = idempotencyKey.startsWith(clientKeyPrefix) ? 0 : (ageMs ?? 0);
-  const _beganMs = (node.clock ?? systemClock).monotonicMs() - waitedMs;
-  return { idempotencyKey, timeoutMs: writeTimeoutMs, sequence, _beganMs };
+  const nowMs = (node.clock ?? systemClock).monotonicMs();
+  const _beganMs = nowMs - waitedMs;
+  const _answerByMs =
+    callerTimeoutMs && nowMs + Math.max(callerTimeoutMs - transitMs, callerTimeoutMs / 2);
+  return { idempotencyKey, timeoutMs: writeTimeoutMs, sequence, _beganMs, _answerByMs };
 }
 
 /**

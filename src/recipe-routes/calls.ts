@@ -16,7 +16,12 @@ import {
 import { countAs } from '../http/batch.ts';
 import { checkFields, idempotencyRules } from '../http/fields.ts';
 import type { BatchOperations, HttpContext } from '../http/group.ts';
-import { idempotentWriteOptions, scopedOptions, writeTimeoutMs } from '../http/idempotency.ts';
+import {
+  callerTimeoutsMs,
+  idempotentWriteOptions,
+  scopedOptions,
+  writeTimeoutMs,
+} from '../http/idempotency.ts';
 import { whileWaiting } from '../http/waits.ts';
 import type { ReadOptions } from '../index.ts';
 import { type HttpAnswer, jsonOf, parseInteger, parseQuery } from '../net/index.ts';
@@ -48,7 +53,10 @@ export function recipeOperations(service: RecipeService): BatchOperations {
         async run(fields, part) {
           // A long poll is idle and has its own limits, so it does not count as a request.
           if ('waitMs' in fields) countAs(context, part, 0);
-          return { at: part.position, ...(await runCall(service, context, fields)) };
+          return {
+            at: part.position,
+            ...(await runCall(service, context, fields, part.timeoutMs)),
+          };
         },
       };
     },
@@ -68,7 +76,8 @@ export async function callAlone(service: RecipeService, context: HttpContext): P
   if (!isRecipeCall(given))
     throw invalidArgument('body', 'the body must be the JSON of an operation "recipe"');
   checkNumbers(body);
-  const outcome = await runCall(service, context, ageMs ? { ...given, ageMs } : given);
+  const [timeoutMs] = callerTimeoutsMs(context.headers);
+  const outcome = await runCall(service, context, ageMs ? { ...given, ageMs } : given, timeoutMs);
   const headers = { 'kommander-node': service.node.nodeId };
   return { status: 200, headers, body: `${escapeControlCharacters(JSON.stringify(outcome))}\n` };
 }
@@ -78,6 +87,7 @@ async function runCall(
   service: RecipeService,
   context: HttpContext,
   fields: Readonly<Record<string, unknown>>,
+  callerTimeoutMs: number | undefined,
 ): Promise<RecipeOutcome> {
   const { call, isCommand } = checkedCall(fields.call);
   checkFields(fields, isCommand ? commandRules : queryRules, 'call');
@@ -95,7 +105,7 @@ async function runCall(
     const idempotency = scopedOptions(
       caller,
       call.name,
-      idempotentWriteOptions(operation, service),
+      idempotentWriteOptions(operation, service, callerTimeoutMs),
     );
     result = await recipes.write(call, { timeoutMs: writeTimeoutMs, ...idempotency });
   } else if (unlike === undefined || waitMs === undefined) {

@@ -24,7 +24,7 @@ import type { Admission, Limits } from './admission.ts';
 import type { Batcher, joinBatch } from './batching.ts';
 import type { RenewToken } from './credentials.ts';
 import { explainedFailure } from './hidden-answers.ts';
-import { type Reply, send } from './request-transport.ts';
+import { type Reply, send, timeoutHeaders } from './request-transport.ts';
 import { alarm, stopwatch } from './runtime.ts';
 import { type Server, takesBatches } from './servers.ts';
 import type { SlowQueryState } from './slow-query-failover.ts';
@@ -257,7 +257,11 @@ async function sendOwnRequest<Result>(
   if (!attempt.isRunning) return noAnswer(url, 'the call has ended');
   const { method, body, isStream, key, slowQueryState } = request;
   let limitMs = limitMsOf(call);
-  const headers = { ...requestHeaders, ...credentials };
+  const headers = {
+    ...requestHeaders,
+    ...credentials,
+    ...(call.isWrite && timeoutHeaders(server, [limitMs])),
+  };
   let hasCallTimedOut = false;
   let isGivenUp = false;
   let probing: AbortController | undefined;

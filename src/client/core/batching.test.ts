@@ -48,6 +48,22 @@ function stalling(text: string): Step {
   };
 }
 
+test('a node is told of short time limits, except by a page of another origin', async (t) => {
+  t.mock.method(performance, 'now', () => 0);
+  t.mock.method(Date, 'now', () => 0);
+  const { client, sent } = scripted([written], { batch });
+  async function headerFor(...timeoutsMs: number[]): Promise<string | undefined> {
+    await Promise.all(timeoutsMs.map((timeoutMs) => client.put('k', '', { timeoutMs })));
+    return sent.at(-1)?.headers['kommander-timeout-ms'];
+  }
+  assert.equal(await headerFor(30_000), undefined);
+  assert.equal(await headerFor(5_000), '5000');
+  assert.equal(await headerFor(30_000, 5_000), '6000,5000');
+  Reflect.set(globalThis, 'location', new URL('http://page.test'));
+  t.after(() => Reflect.deleteProperty(globalThis, 'location'));
+  assert.equal(await headerFor(5_000), undefined);
+});
+
 test('calls share a request within its limits, and never a token', async () => {
   const tokens = ['one', 'one', 'two', 'two', 'two'];
   const { client, sent } = scripted([written], { batch, token: () => tokens.shift() ?? 'last' });

@@ -22,7 +22,7 @@ import {
 import { batchLimits, type OutcomeLine, type Part } from '../protocol/batch.ts';
 import type { CommandGroup } from '../protocol/services.ts';
 import { explainedFailure } from './hidden-answers.ts';
-import { type SentRequest, send } from './request-transport.ts';
+import { type SentRequest, send, timeoutHeaders } from './request-transport.ts';
 import { afterTurn, alarm, stopwatch } from './runtime.ts';
 import type { Server, Servers } from './servers.ts';
 
@@ -66,12 +66,14 @@ type Result = Fields | KommanderError | undefined;
  */
 class Member {
   readonly operation: Part;
+  readonly limitMs: number;
   /** Undefined once it has its result. */
   done: ((result: Result) => void) | undefined;
   cancelAlarm: (() => void) | undefined;
 
-  constructor(operation: Part, done: Member['done']) {
+  constructor({ operation, limitMs }: BatchedAttempt, done: Member['done']) {
     this.operation = operation;
+    this.limitMs = limitMs;
     this.done = done;
   }
 }
@@ -94,9 +96,9 @@ export function joinBatch(
   attempt: BatchedAttempt,
   done: (result: Result) => void,
 ): () => void {
-  const { operation, limitMs, signal } = attempt;
+  const { limitMs, signal } = attempt;
   const batch = batchFor(batcher, server, attempt);
-  const member = new Member(operation, done);
+  const member = new Member(attempt, done);
   const leave = (): void => giveUp(batch, member, limitMs);
   batch.members.push(member);
   // Most attempts need only the alarm of their batch.
@@ -202,10 +204,15 @@ async function exchange(batcher: Batcher, batch: Batch): Promise<KommanderError 
   // Earlier releases accept batches only at `/v1/kv`. A server without a key-value store
   // (`isKeyless`) lacks that route.
   const usesKvPath = !server.isKeyless && !members.some(({ operation }) => 'service' in operation);
+  const limitsMs = members.map(({ limitMs }) => limitMs);
   const message = {
     method: 'POST',
     path: usesKvPath ? '/v1/kv' : '/v1/batch',
-    headers: { 'content-type': 'application/json', ...credentials },
+    headers: {
+      'content-type': 'application/json',
+      ...credentials,
+      ...timeoutHeaders(server, limitsMs),
+    },
     body: JSON.stringify(members.map(({ operation }) => operation)),
     onChunk: byLine((line) => {
       openGate();

@@ -4,6 +4,7 @@
 // and tracing thus stay those that the program has set up for `fetch`.
 
 import type { ClientOptions } from '../api.ts';
+import { timeoutHeader } from '../protocol/batch.ts';
 import { offerHeader, passHeader } from '../protocol/socket.ts';
 import {
   type Message,
@@ -29,6 +30,20 @@ const dispatcherKey = Symbol.for('undici.globalDispatcher.1');
 interface Dispatcher {
   readonly isMockActive?: boolean;
   dispatch(request: object, handler: object): void;
+}
+
+/** With this much time, an attempt outlasts the 5 s for which a node may hold a write. */
+const ampleMs = 6_000;
+
+/** Tells the node the time limits of a request's attempts, so that it can refuse them in time. */
+export function timeoutHeaders(
+  { origin }: Server,
+  limitsMs: readonly number[],
+): Record<string, string> | undefined {
+  // For a page of another origin, a proxy or an earlier release may not allow the header (CORS).
+  if (Math.min(...limitsMs) >= ampleMs || (tab.location()?.origin ?? origin) !== origin)
+    return undefined;
+  return { [timeoutHeader]: limitsMs.map(Math.ceil).join() };
 }
 
 export function send(

@@ -19,6 +19,12 @@ export const batchLimits = {
   valueBytesMax: 16_384,
 } as const;
 
+/**
+ * The milliseconds for which the caller waits; in a batch, a list with one for each operation. It
+ * is a header because earlier releases refuse unknown fields and parameters.
+ */
+export const timeoutHeader = 'kommander-timeout-ms';
+
 /** A value has exactly one of the two fields. */
 export interface ValueFields {
   readonly value?: string | undefined;

@@ -20,6 +20,31 @@ for (const load of loads)
     await checkSpike(await loadedCluster(t, load), { times: 5, seconds: 8 });
   });
 
+for (const [clients, seconds] of [[1, 20], [10, 8]] as const)
+  test(`a node refuses a write before its client gives up: ${clients} calling`, async (t) => {
+    const load = { kind: 'command', at: 'client', clients, costMs: 10, timeoutMs: 2_000 } as const;
+    await checkSpike(await loadedCluster(t, load), { times: 2, seconds });
+  });
+
+test("a client's burst may use most of a short timeout", async (t) => {
+  const load = { kind: 'command', at: 'client', costMs: 3, timeoutMs: 3_000 } as const;
+  const offered = new OfferedLoad(await loadedCluster(t, load));
+  offered.burst(880);
+  assert.equal(
+    (await offered.end()).writes.find(({ error }) => error),
+    undefined,
+  );
+});
+
+test('without overload, a write may use all of the time of its client', async (t) => {
+  const load = { kind: 'command', at: 'client', costMs: 0.01, timeoutMs: 500 } as const;
+  const cluster = await loadedCluster(t, load);
+  cluster.disk.syncMs = 400;
+  const offered = new OfferedLoad(cluster);
+  offered.burst(1);
+  assert.equal((await offered.end()).writes[0]?.error, undefined);
+});
+
 test('of a burst that is too large, what has time succeeds, and the rest is refused', async (t) => {
   const offered = new OfferedLoad(await loadedCluster(t, { kind: 'raw', at: 'b', costMs: 5 }));
   offered.burst(3_000);

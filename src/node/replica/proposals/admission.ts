@@ -57,7 +57,7 @@ export function admitWrites(replicas: Replicas, partition: Partition): void {
     const { origin, size } = proposal;
     if (origin.kind === 'local' && size > 0 && proposal.serial === 0 && !origin.wait.isUrgent) {
       const addedCount = admission.sentCount - sentCount;
-      const isInTime = now + (backlog + addedCount) * commandMs < origin.wait.deadlineMs;
+      const isInTime = now + (backlog + addedCount) * commandMs < dueMsOf(origin.wait);
       if (admission.held.length > 0 || addedCount >= room || (!isInTime && sentCount > 0)) {
         hold(admission, proposal, origin.wait, now);
         continue;
@@ -119,7 +119,7 @@ export function reviewHeldWrites(
   let notAccepted: KommanderError | undefined;
   admission.held = admission.held.filter((held) => {
     const { proposal, wait, sinceMs } = held;
-    const isLate = wait.deadlineMs <= now;
+    const isLate = (isOverloaded ? dueMsOf(wait) : wait.deadlineMs) <= now;
     const isShed = sinceMs < staleAtMs && timeoutMsOf(held) <= admission.shedTimeoutMs;
     const isMisrouted =
       (!isLeader && !proposal.mayForward) ||
@@ -186,7 +186,7 @@ function release(
     if (addedCount >= room) break;
     const { size } = held.proposal;
     const count = backlog + addedCount + size;
-    const restMs = held.wait.deadlineMs - now;
+    const restMs = dueMsOf(held.wait) - now;
     const isShed = timeoutMsOf(held) <= admission.shedTimeoutMs;
     // While writes are refused anyway, a margin costs nothing.
     const queueMs = count * Math.max(commandMs, entryMs) * (isShed ? 2 : 1);
@@ -248,5 +248,9 @@ function shedLike(admission: Admission, held: HeldWrite, now: number): void {
 }
 
 function timeoutMsOf({ wait, sinceMs }: HeldWrite): number {
-  return wait.deadlineMs - sinceMs;
+  return dueMsOf(wait) - sinceMs;
+}
+
+function dueMsOf({ deadlineMs, answerByMs = Infinity }: HeldWrite['wait']): number {
+  return Math.min(deadlineMs, answerByMs);
 }

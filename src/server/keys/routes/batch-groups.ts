@@ -24,12 +24,17 @@ export async function writeGroup(
   store: ServedKeys,
   caller: Caller,
   group: Group,
+  callerTimeoutMs: number | undefined,
 ): Promise<GroupOutcome | { readonly moved: true }> {
   const { node } = store;
   const commands = group.writes.map(commandOf);
   const keys = commands.map(({ key }) => key);
   for (const key of keys) caller.check('write', { key });
-  const idempotency = scopedOptions(caller, keys[0] ?? '', idempotentWriteOptions(group, store));
+  const idempotency = scopedOptions(
+    caller,
+    keys[0] ?? '',
+    idempotentWriteOptions(group, store, callerTimeoutMs),
+  );
   const lifetimes = commands.flatMap(({ lifetime }) => lifetime ?? []);
   // Keys that expire need version 2 of the store's state machine.
   if (lifetimes.length > 0) await requireLifetimes(store, keys[0] ?? '', lifetimes, {});

@@ -49,7 +49,7 @@ export function keyOperations(store: ServedKeys): BatchOperations {
 async function runGroup(batch: Batch, fields: Fields, part: BatchPart): Promise<OperationOutcome> {
   const group = parseGroup(fields);
   countAs(batch.context, part, group.writes.length);
-  const outcome = await writeGroup(batch.store, batch.context.caller, group);
+  const outcome = await writeGroup(batch.store, batch.context.caller, group, part.timeoutMs);
   if ('partition' in outcome) batch.partitionIds.add(outcome.partition);
   return { at: part.position, ...outcome };
 }
@@ -57,22 +57,26 @@ async function runGroup(batch: Batch, fields: Fields, part: BatchPart): Promise<
 async function runOne(
   batch: Batch,
   fields: Fields,
-  { position }: BatchPart,
+  { position, timeoutMs }: BatchPart,
 ): Promise<OperationOutcome> {
   const operation = parseOperation(fields);
   const { op, key } = operation;
   batch.context.caller.check(op === 'get' ? 'read' : 'write', operation);
   const done = await (op === 'get'
     ? lookUp(batch.store, batch.reads, operation)
-    : write(batch, operation));
+    : write(batch, operation, timeoutMs));
   batch.partitionIds.add(done.partitionId);
   return 'stored' in done
     ? readOutcome(batch, key, done, position)
     : writeOutcome(key, done, position);
 }
 
-function write({ store, context }: Batch, operation: Operation): Promise<RoutedCommit> {
-  const idempotency = idempotentWriteOptions(operation, store);
+function write(
+  { store, context }: Batch,
+  operation: Operation,
+  callerTimeoutMs: number | undefined,
+): Promise<RoutedCommit> {
+  const idempotency = idempotentWriteOptions(operation, store, callerTimeoutMs);
   return writeKey(
     store,
     commandOf(operation),

@@ -38,6 +38,7 @@ export function writeOptionsOf(call: Call, inputs: Inputs, options: HandleOption
     _fingerprint: idempotencyKey === undefined ? undefined : fingerprintOf(call, inputs),
     _beganMs,
     _isUrgent: options._isUrgent,
+    _answerByMs: options._answerByMs,
     _feature: call.caller === undefined ? undefined : 'callers',
   };
   // The node refuses a misspelt name, and warns of any other unknown name.
