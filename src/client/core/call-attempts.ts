@@ -388,7 +388,7 @@ function hedgeDelayMs<Result>(
   const isHanging = attempt.ageMs() >= hangMsMin;
   if (!hasOtherServer && (!isHanging || (isBusy && call.isWrite) || !mayDuplicate(call, server)))
     return patienceMs / 4;
-  if (isHanging) noteFailure(server);
+  if (isHanging) noteFailure(server, true, isBusy && hasOtherServer);
   // A `fetch` may have taken another dead connection from its pool, and replaces a closed one.
   // An attempt of a write keeps running, so that its outcome can become known.
   if (
@@ -439,9 +439,10 @@ function recordOutcome<Result>(
   // A blocked switch (a service's upgrade to its next version that cannot proceed) is not retried.
   const isRetryable = isTransient(outcome) && !(isServiceCall && isBlockedSwitch(outcome));
   const isServerFault = isRetryable || isSilence(outcome);
+  if (outcome.details.limitedBy) server.overloadAgeMs = stopwatch();
   if (isServerFault) noteFailure(server, isSilence(outcome));
   // New connections would only add to an overload. And if none can be opened, an old one may work.
-  server.needsNewConnection =
+  server.needsNewConnection &&=
     isServerFault &&
     !['QUEUE_FULL', 'TOO_MANY_SESSIONS', 'TRANSPORT_FAILED'].includes(outcome.code) &&
     outcome.details.status !== 429;

@@ -13,6 +13,9 @@ export const avoidedMsMax = 60_000;
 /** Milliseconds without batches for a server that has refused one: it may be upgraded meanwhile. */
 export const unbatchedMs = 60_000;
 
+/** Milliseconds after a refusal for overload in which silence is no sign of a dead connection. */
+const overloadedMs = 2_000;
+
 export interface Server {
   readonly url: string;
   readonly origin: string;
@@ -25,6 +28,8 @@ export interface Server {
   /** The open connections may be dead, or lead to a sick node behind a load balancer. */
   needsNewConnection: boolean;
   readonly sockets: ServerSockets;
+  /** Milliseconds since the server refused a write because its partition is overloaded. */
+  overloadAgeMs?: () => number;
   /** Milliseconds since the server refused a batch. */
   batchRefusalAgeMs?: () => number;
   /** The server has no key-value store, and so lacks `/v1/kv`, the older route for batches. */
@@ -99,10 +104,14 @@ export function takesBatches({ batchRefusalAgeMs }: Server): boolean {
   return (batchRefusalAgeMs?.() ?? unbatchedMs) >= unbatchedMs;
 }
 
-export function noteFailure(server: Server, wasSilent = true): void {
+/** @param isBusy the load may explain the failure */
+export function noteFailure(server: Server, wasSilent = true, isBusy = false): void {
   server.wasSilent = wasSilent;
-  server.needsNewConnection = true;
-  server.sockets.shared?.retire();
+  // A busy event loop accepts connections slowly, so requests on new ones would wait unseen.
+  if (!isBusy && (server.overloadAgeMs?.() ?? overloadedMs) >= overloadedMs) {
+    server.needsNewConnection = true;
+    server.sockets.shared?.retire();
+  }
   // Calls that fail together count once.
   if (isAvoided(server)) return;
   const { failure } = server;

@@ -20,7 +20,10 @@ for (const load of loads)
     await checkSpike(await loadedCluster(t, load), { times: 5, seconds: 8 });
   });
 
-for (const [clients, seconds] of [[1, 20], [10, 8]] as const)
+for (const [clients, seconds] of [
+  [1, 20],
+  [10, 8],
+] as const)
   test(`a node refuses a write before its client gives up: ${clients} calling`, async (t) => {
     const load = { kind: 'command', at: 'client', clients, costMs: 10, timeoutMs: 2_000 } as const;
     await checkSpike(await loadedCluster(t, load), { times: 2, seconds });
