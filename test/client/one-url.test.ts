@@ -89,6 +89,20 @@ test('a call leaves a node that refuses it and keeps the connection', async (t) 
   await createClient({ urls: [url] }).put('key', 'value');
 });
 
+test('a retry keeps its URL for a proxy agent, which joins the origin and the path', async (t) => {
+  const healthy = await singleServer(t);
+  const { url } = await openBalancer(t, (await refusingServer(t, 'NO_LEADER')).url, healthy);
+  await fillPool(healthy);
+  const dispatcher: { dispatch(request: { origin: string; path: string }): void } = Reflect.get(
+    globalThis,
+    Symbol.for('undici.globalDispatcher.1'),
+  );
+  const { mock } = t.mock.method(dispatcher, 'dispatch');
+  await createClient({ urls: [url] }).get('key');
+  const sent = mock.calls.map(({ arguments: [{ origin, path }] }) => origin + path);
+  assert.deepEqual(sent.slice(0, 2), [`${url}/v1/kv/key`, `${url}/v1/kv/key`]);
+});
+
 test('commands get past a node that refuses them or is silent', async (t) => {
   const healthy = await singleServer(t);
   for (const first of [(await refusingServer(t, 'NO_LEADER')).url, 'silent'])

@@ -160,8 +160,11 @@ function dispatch(dispatcher: Dispatcher, server: Server, message: Message): Sen
   const request = { origin, path, method, headers, body, maxRedirections: 0 };
   // A dispatcher cannot be asked for a new connection. But it has a pool for each spelling of an
   // origin, and with `reset` the one with the slash keeps no connection. A mock knows one spelling.
-  if (server.needsNewConnection && !dispatcher.isMockActive)
-    Object.assign(request, { origin: `${origin}/`, reset: true });
+  if (server.needsNewConnection && !dispatcher.isMockActive) {
+    // A proxy agent sends `origin + path`, which uses `valueOf`, and must not get a second slash.
+    const withSlash = Object.assign(new URL(origin), { valueOf: () => origin });
+    Object.assign(request, { origin: withSlash, reset: true });
+  }
   try {
     dispatcher.dispatch(request, handler);
   } catch (error) {
