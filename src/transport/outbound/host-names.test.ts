@@ -92,6 +92,24 @@ for (const deadCount of [1, 2, 20])
     assert.equal(counts.stuckMax, 1);
   });
 
+for (const deadCount of [4, 20])
+  test(`a name in the hosts file gets the slot before ${deadCount} silent ones`, async () => {
+    const { clock, hostsFile, counts, seen, keepAsking } = network();
+    for (let at = 0; at < deadCount; at++) {
+      keepAsking(`dead${at}`);
+      await clock.run(130);
+    }
+    await clock.run(11_000 * deadCount);
+    hostsFile.set('b', []);
+    keepAsking('b');
+    for (let round = 0; round < 10; round++) {
+      hostsFile.set('b', [`10.0.0.${round}`]);
+      await clock.run(13_000);
+      assert.equal(seen.get('b'), `10.0.0.${round}`);
+    }
+    assert.equal(counts.stuckMax, 1);
+  });
+
 test('a slow name is found again if only the system knows it', async () => {
   const { clock, hostsFile, seen, keepAsking } = network();
   keepAsking('b');

@@ -22,6 +22,8 @@ export const nameLimits = {
   slowMs: 1_000,
   /** Every so many searches for a slow name try the slot: its source may be no name server. */
   searchesPerRetry: 4,
+  /** Slow names leave the slot alone for this long after another name has needed it in vain. */
+  reservedMs: 10_000,
 } as const;
 
 /** How long a caller waits for the slot, and for an answer if earlier addresses are known. */
@@ -43,6 +45,7 @@ export class HostNames {
   readonly #names: Map<string, Name> = new Map();
   /** The lookup that has the slot. */
   #running: Promise<unknown> | undefined;
+  #reservedUntilMs = 0;
 
   constructor(resolvers: Resolvers) {
     this.#resolvers = resolvers;
@@ -72,7 +75,8 @@ export class HostNames {
     const { host, isSlow } = name;
     if (isLoopbackHost(host)) return await this.#lookUp(name, clock);
     name.searchCount += 1;
-    if (!isSlow || name.searchCount % nameLimits.searchesPerRetry === 0) {
+    const isRetryDue = name.searchCount % nameLimits.searchesPerRetry === 0;
+    if (!isSlow || (isRetryDue && clock.monotonicMs() >= this.#reservedUntilMs)) {
       const endMs = clock.monotonicMs() + waitMs;
       while (this.#running !== undefined && clock.monotonicMs() < endMs)
         await settledOrLate(this.#running, { clock, waitMs: endMs - clock.monotonicMs() });
@@ -82,6 +86,7 @@ export class HostNames {
     // The name servers answer, so the system will be quick, and it also knows /etc/hosts.
     if (addresses !== undefined && !isSlow) return await this.#lookUp(name, clock);
     if (addresses !== undefined && addresses.length > 0) return addresses;
+    if (!isSlow) this.#reservedUntilMs = clock.monotonicMs() + nameLimits.reservedMs;
     const code = addresses === undefined ? 'EAI_AGAIN' : 'ENOTFOUND';
     throw Object.assign(new Error(`no name server gives an address of ${host}: ${code}`), { code });
   }
