@@ -12,6 +12,7 @@ import { setDeadline } from '../protocol/deadline.ts';
 import { copiedNodeError, type Handshake } from '../protocol/handshake.ts';
 import type { Secret } from '../security/secret-ring.ts';
 import type { Link } from '../shared/link.ts';
+import { Quarantine } from './quarantine.ts';
 
 /** Milliseconds that a replaced lane has to deliver what is in flight. */
 const finishMsMax = 2_000;
@@ -37,6 +38,7 @@ export interface InboundLane {
 
 /** The inbound lanes of one node. */
 export class InboundLanes {
+  readonly quarantine: Quarantine<InboundLane>;
   readonly #clock: Clock;
   readonly #checks: DirectoryChecks | undefined;
   readonly #lanes: Map<string, InboundLane> = new Map();
@@ -51,6 +53,7 @@ export class InboundLanes {
   constructor(clock: Clock, checks?: DirectoryChecks) {
     this.#clock = clock;
     this.#checks = checks;
+    this.quarantine = new Quarantine(clock);
   }
 
   /**
@@ -62,8 +65,10 @@ export class InboundLanes {
     const rival = this.#conflictingLane(handshake);
     if (rival === undefined) return decide(undefined);
     this.#challenge(rival, (isAlive) => {
-      if (isAlive && !this.#checks?.displaces(handshake, rival.handshake))
-        return decide(copiedNodeError(handshake, rival.handshake));
+      if (isAlive && !this.#checks?.displaces(handshake, rival.handshake)) {
+        const mayBeTwin = this.#checks && this.quarantine.directoriesOf(handshake) === undefined;
+        return decide(mayBeTwin ? undefined : copiedNodeError(handshake, rival.handshake));
+      }
       const { nodeId, startId } = rival.handshake;
       this.endWhere(
         (lane) => lane.handshake.nodeId === nodeId && lane.handshake.startId === startId,
@@ -74,7 +79,7 @@ export class InboundLanes {
   }
 
   get count(): number {
-    return this.#lanes.size + this.#replacedLanes.size;
+    return this.#lanes.size + this.#replacedLanes.size + this.quarantine.lanes.length;
   }
 
   /** Whether a peer has opened the two lanes that replication needs. */
@@ -83,6 +88,7 @@ export class InboundLanes {
   }
 
   add(lane: InboundLane): void {
+    if (this.#conflictingLane(lane.handshake) !== undefined) return this.quarantine.add(lane);
     const key = keyOf(lane.handshake);
     this.#replacedLanes.get(key)?.lane.end();
     assert(!this.#replacedLanes.has(key), 'a closed lane is no longer listed');
@@ -98,6 +104,7 @@ export class InboundLanes {
    * one becomes current again: the peer may never have learned that the new one was accepted.
    */
   remove(lane: InboundLane): void {
+    this.quarantine.remove(lane);
     const key = keyOf(lane.handshake);
     const former = this.#replacedLanes.get(key);
     const isPresent = this.#lanes.get(key) === lane;
@@ -113,7 +120,7 @@ export class InboundLanes {
   /** Closes all lanes for which `isUnwanted` returns true. */
   endWhere(isUnwanted: (lane: InboundLane) => boolean): void {
     const former = [...this.#replacedLanes.values()].map(({ lane }) => lane);
-    const lanes = [...this.#lanes.values(), ...former];
+    const lanes = [...this.#lanes.values(), ...former, ...this.quarantine.lanes];
     for (const lane of lanes) if (isUnwanted(lane)) lane.end();
   }
 

@@ -80,7 +80,7 @@ export class PeerGate {
       (socket && security.tls?.peerProblem(socket, handshake.nodeId)) ??
       handshakeProblem(
         context.identity,
-        handshake,
+        { ...handshake, directories: this.lanes.quarantine.directoriesOf(handshake) },
         settings.protocolVersionMax,
         context._directories,
       );
@@ -135,7 +135,7 @@ export class PeerGate {
 
   /** Passes a peer's frame on to the node. */
   deliver(handshake: Handshake, decoded: DecodedFrame, byteLength: number): void {
-    if (this.#isClosed) return;
+    if (this.#isClosed || this.lanes.quarantine.tryTake(handshake, decoded.frame)) return;
     const { nodeId: peer, lane } = handshake;
     const { context, counters, refusals } = this.node;
     const { frame, skippedCount, firstProblem } = decoded;

@@ -50,6 +50,18 @@ for (const makeTransport of [socketTransport, grpcTransport, restTransport])
     const member = await call(ours);
     assert.deepEqual([stranger.code, member.code], [undefined, undefined]);
     assert.equal((await stranger.refused).code, 'NODE_COPIED');
+    // An earlier release shows its directories only in its gossip, which the node must not get.
+    for (const [nonce, complete, code] of [
+      ['twin', true, 'WRONG_CLUSTER'],
+      ['twin', false, 'NODE_COPIED'],
+      ['copy', true, 'NODE_COPIED'],
+    ] as const) {
+      const earlier = await call();
+      const acceptances = [{ nodeId: 'b', nonce, replicaId: 2 }];
+      const gossip = { kind: 'genesis', recordHash: 'same', complete, acceptances } as const;
+      earlier.transport.send('a', 'control', { timestamp: 1, items: [gossip] });
+      assert.equal((await earlier.refused).code, code);
+    }
     const item = { kind: 'call', requestId: 1, topic: 'any', bytes: new Uint8Array() } as const;
     member.transport.send('a', 'control', { timestamp: 1, items: [item] });
     assert.deepEqual((await a.heard)?.directories, ours);
