@@ -175,6 +175,7 @@ rule('a client made with grpc-js is told why it is refused', async (node) => {
         'FAILED_PRECONDITION',
       ],
       [{ 'kommander-lane': 'fast' }, 'MALFORMED_MESSAGE', 'INVALID_ARGUMENT'],
+      [{ 'kommander-directories': 'a,,b' }, 'MALFORMED_MESSAGE', 'INVALID_ARGUMENT'],
       [{ 'kommander-incarnation': '-1' }, 'MALFORMED_MESSAGE', 'INVALID_ARGUMENT'],
       [{ 'kommander-cluster-id': '%E0%A4%A' }, 'MALFORMED_MESSAGE', 'INVALID_ARGUMENT'],
     ] as const;
