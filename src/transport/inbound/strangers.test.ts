@@ -58,7 +58,15 @@ for (const makeTransport of [socketTransport, grpcTransport, restTransport])
     ] as const) {
       const earlier = await call();
       const acceptances = [{ nodeId: 'b', nonce, replicaId: 2 }];
-      const gossip = { kind: 'genesis', recordHash: 'same', complete, acceptances } as const;
+      const gossip = {
+        kind: 'genesis',
+        endpoint: undefined,
+        addresses: undefined,
+        starts: undefined,
+        recordHash: 'same',
+        complete,
+        acceptances,
+      } as const;
       earlier.transport.send('a', 'control', { timestamp: 1, items: [gossip] });
       assert.equal((await earlier.refused).code, code);
     }

@@ -26,6 +26,9 @@ async function open(cluster: NodeCluster, nodeIds = 'abc') {
   const { recordHash, admissions } = layers.cluster.genesis;
   const twinGossip: GenesisItem = {
     kind: 'genesis',
+    endpoint: undefined,
+    addresses: undefined,
+    starts: undefined,
     recordHash,
     complete: true,
     acceptances: [...'abc'].map((nodeId, at) => ({
