@@ -99,12 +99,19 @@ export function typedPartition<State, Command, Result, Queries>(
     query: (request, options) => node.query(partitionId, request, options),
   };
   const calls = typedRoute(owner, target, machine);
+  const to = { partitionId, hash: undefined };
   const instance = owner.isMerged(partitionId)
     ? undefined
     : instanceOf(owner.machineOf(partitionId));
   return {
     ...calls,
     partitionId,
+    replicate: ((command: Command, options?: WriteOptions) => {
+      // Under overload, encoding the refused commands would take the time of the accepted ones.
+      const refusal =
+        options?.retry === true ? owner.directCalls?.refusalOf(to, options) : undefined;
+      return refusal ? Promise.reject(refusal) : calls.replicate(command, options as never);
+    }) as typeof calls.replicate,
     async *entries(options) {
       const outcomeAt = outcomeFinder({ node, partitionId, instance, signal: options?.signal });
       for await (const { type, data, ...entryPosition } of node.entries(partitionId, options)) {
@@ -138,15 +145,19 @@ export function onlyPartition<State, Command, Result, Queries>(
   // The machine's partition is not created ("placed") yet. Return a handle whose calls wait for it.
   let placedHandle: TypedPartition<State, Command, Result, Queries> | undefined;
   const deferUntilPlaced = (name: keyof typeof optionsArgumentIndex) => {
-    return (...given: unknown[]): Promise<unknown> =>
-      keys.callWhenPartitionsExist(
+    const callOn = (placed: NonNullable<typeof placedHandle>, given: unknown[]): Promise<unknown> =>
+      Reflect.apply(placed[name], placed, given) as Promise<unknown>;
+    return (...given: unknown[]): Promise<unknown> => {
+      if (placedHandle !== undefined && keys.hasPartitions()) return callOn(placedHandle, given);
+      return keys.callWhenPartitionsExist(
         given[optionsArgumentIndex[name]] as WaitOptions | undefined,
         async (rest) => {
           placedHandle ??= handle();
           given[optionsArgumentIndex[name]] = rest;
-          return (await Reflect.apply(placedHandle[name], placedHandle, given)) as unknown;
+          return await callOn(placedHandle, given);
         },
       );
+    };
   };
   return {
     ...Object.fromEntries(
