@@ -47,6 +47,7 @@ const cases: Readonly<Record<string, Case>> = {
   sql: { values: ['shop'], rest: 'shop' },
   inspect: { rest: 'shop', refusal: /use kommander sql/ },
   'messages list': { values: ['shop'] },
+  'messages retry': { values: ['shop'] },
   'runs list': { values: ['checkout', '--unsettled'] },
   'runs show': { rest: 'checkout order-1' },
   'runs retry': { values: ['checkout', 'order-1'], refusal: /neither failed nor stuck/ },
