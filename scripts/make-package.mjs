@@ -23,6 +23,9 @@ const devalueFolder = 'client/protocol/devalue';
 const otherEntries = [
   'client/index.js',
   'server/main.js',
+  // Bundlers exchange these two.
+  'client/core/undici.js',
+  'client/core/without-undici.js',
   // Threads and processes.
   'cli/running/supervisor.js',
   'open/node-main.js',

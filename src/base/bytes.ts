@@ -18,7 +18,7 @@ recogniseCopies(MalformedBytesError, 'MalformedBytesError');
  * whole slab in memory.
  */
 const slabBytes = 1_024;
-let slab = new ArrayBuffer(0);
+let slab = /* @__PURE__ */ new ArrayBuffer(0);
 let slabUsed = 0;
 
 /**

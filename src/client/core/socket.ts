@@ -19,7 +19,8 @@ import {
 } from '../protocol/socket.ts';
 import { joinedPieces, type Message, type Reply, type SentRequest, WholeReply } from './replies.ts';
 import { backgroundAlarm, wallMs } from './runtime.ts';
-import { type Handle, openWebSocket } from './web-socket.ts';
+import type { Handle } from './undici.ts';
+import { openWebSocket } from './web-socket.ts';
 
 /** Milliseconds for which a stream waits for a new socket, before it stays with HTTP. */
 const openingWaitMs = 1_500;

@@ -112,7 +112,7 @@ export function bytesIn({ value, valueBase64 }: Fields): Uint8Array | undefined 
   }
 }
 
-const valueDecoder = new TextDecoder('utf-8', { ignoreBOM: true });
+const valueDecoder = /* @__PURE__ */ new TextDecoder('utf-8', { ignoreBOM: true });
 
 export function withText(value: Uint8Array): Value {
   return { value, text: textOf(value) };
