@@ -17,11 +17,15 @@ import { openBrowser, skipWithoutBrowser } from '../support/browser.ts';
 import { root } from '../support/pages.ts';
 
 const site = join(root, '.kommander/site');
+/** GitHub Pages serves a site below the name of its repository. */
+const base = '/repository/';
+const withoutBase = (path: string): string => path.slice(base.length - 1);
 
 test('the site builds, and every link leads to a file and a heading', {
   timeout: 900_000,
 }, async () => {
-  await promisify(execFile)(process.execPath, ['scripts/site.ts'], { cwd: root });
+  const env = { ...process.env, SITE_BASE: base };
+  await promisify(execFile)(process.execPath, ['scripts/site.ts'], { cwd: root, env });
   const pages = new Map(
     globSync('**/*.html', { cwd: site }).map((page) => [
       `/${page}`,
@@ -30,14 +34,15 @@ test('the site builds, and every link leads to a file and a heading', {
   );
   assert.ok(pages.size > 80, 'the pages are found');
   const isAlive = ({ host, pathname, hash }: URL): boolean => {
-    const file = pathname.replace(/\/$/, '/index.html');
+    const file = withoutBase(pathname).replace(/\/$/, '/index.html');
     if (host !== 'site.test') return true;
+    if (!pathname.startsWith(base)) return false;
     if (hash === '') return existsSync(join(site, file));
     return pages.get(file)?.includes(` id="${decodeURIComponent(hash.slice(1))}"`) === true;
   };
   const dead = [...pages].flatMap(([page, html]) =>
     [...html.matchAll(/<(?:a|img) [^>]*?(?:href|src)="([^"]+)"/g)]
-      .filter(([, link = '']) => !isAlive(new URL(link, `http://site.test${page}`)))
+      .filter(([, link = '']) => !isAlive(new URL(link, `http://site.test${base}${page.slice(1)}`)))
       .map(([, link]) => `${page}: ${link}`),
   );
   assert.deepEqual(dead, []);
@@ -46,7 +51,10 @@ test('the site builds, and every link leads to a file and a heading', {
 test('the search finds an option and an error, on a desktop and a phone', {
   skip: skipWithoutBrowser,
 }, async (t) => {
-  const { fetch } = new Hono().use(serveStatic({ root: site }));
+  const { fetch } = new Hono().use(
+    `${base}*`,
+    serveStatic({ root: site, rewriteRequestPath: withoutBase }),
+  );
   const server = serve({ fetch, hostname: '127.0.0.1', port: 0, overrideGlobalObjects: false });
   t.after(() => void server.close());
   await once(server, 'listening');
@@ -61,7 +69,7 @@ test('the search finds an option and an error, on a desktop and a phone', {
       if (folder) await page.screenshot({ path: join(folder, `${what}-${width}.png`) });
     };
     const { port } = server.address() as AddressInfo;
-    await page.goto(`http://127.0.0.1:${port}/`, { waitUntil: 'networkidle' });
+    await page.goto(`http://127.0.0.1:${port}${base}`, { waitUntil: 'networkidle' });
     await keepPicture('home');
     await page.getByRole('button', { name: 'Search' }).click();
     await page.locator('#localsearch-input').fill(name);
