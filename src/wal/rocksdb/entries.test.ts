@@ -11,6 +11,7 @@ import type { WalBatch } from '../../ports/wal.ts';
 import { EntryKind } from '../../raft/types.ts';
 import { laidOut, numbered } from '../../testing/contracts/wal/model.ts';
 import { rocksdbWal } from '../rocksdb.ts';
+import { entriesIn } from './entries.ts';
 import { importRocksDb, type RocksDbLibrary } from './library.ts';
 
 function batchOf(index: number, term: number, count: number): WalBatch {
@@ -63,4 +64,9 @@ test('a log that is whole before and after a write is never damaged while it is 
   await writing;
   await wal.close();
   await rm(path, { recursive: true });
+});
+
+test('cached runs that lack a wanted entry are reported as damage', () => {
+  const range = { partitionId: 1, fromIndex: 1, endIndex: 2, bytesMax: 100 };
+  assert.throws(() => entriesIn([], range), { code: 'WAL_CORRUPT' });
 });

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import process from 'node:process';
 import { test } from 'node:test';
 import type { MergedPartition } from './merge.ts';
-import { mergeSegment } from './merge.ts';
+import { finishMerge, mergeSegment } from './merge.ts';
 import { emptySummary, type SegmentSummary, type SummaryRun } from './summary.ts';
 
 function summaryWith(runs: { readonly movedRuns?: SummaryRun[]; readonly runs?: SummaryRun[] }) {
@@ -61,4 +61,14 @@ test('a segment full of copies joins a long log in one pass (slow)', () => {
   assert.equal(gathered(summaries).length, indexes.length);
   // Inserting them one by one took half a minute.
   assert.ok(process.cpuUsage(before).user < 5_000_000);
+});
+
+test('a log whose term falls is reported as damage', () => {
+  const partitions = new Map<number, MergedPartition>();
+  const runs = runsAt([1, 2]).map((run) => ({ ...run, term: 3 - run.firstIndex }));
+  mergeSegment(partitions, new Map(), { number: 1, summary: summaryWith({ runs }) });
+  assert.throws(() => finishMerge(partitions.get(1) ?? assert.fail(), undefined), {
+    code: 'WAL_CORRUPT',
+    message: /term falls to 1/,
+  });
 });

@@ -388,3 +388,13 @@ test('a small snapshot is read with one call, a large one block by block', async
     assert.equal(readCount, expectedCount);
   }
 });
+
+test('nothing is written to a directory that cannot be claimed, and the next call tries again', async (t) => {
+  const files = memoryFiles();
+  const full = Object.assign(new Error('full'), { code: 'ENOSPC' });
+  t.mock.method(files, 'claim', () => Promise.reject(full), { times: 1 });
+  const snapshots = fileSnapshots(files);
+  await assert.rejects(snapshots.create('s'), { code: 'DISK_FULL' });
+  assert.deepEqual(await files.list(), []);
+  await (await snapshots.create('s')).finish();
+});

@@ -103,6 +103,23 @@ test('a leader that follows while the last bytes are synced sends none of them a
   assert.equal(all.seen.pieces, pieces);
 });
 
+test('a whole snapshot waits while a split needs the log, and is not sent again', async () => {
+  const all = watched(2);
+  await using cluster = all.cluster;
+  await cluster.openAll();
+  await leaveBehind(cluster);
+  const letFinish = await heldBeforeWhole(cluster);
+  const { partitions, ranges } = cluster.seat('c').layers?.replicas ?? assert.fail();
+  // Partition 0 stands in for the target of a split.
+  ranges.splitSources.set(partitions.get(0) ?? assert.fail(), partitions.get(1) ?? assert.fail());
+  letFinish();
+  await cluster.run(5);
+  assert.equal(compacted(cluster, 'c'), 0);
+  ranges.splitSources.clear();
+  await cluster.converge();
+  assert.deepEqual([all.machines.get('c')?.count, all.seen.pieces], [4, 2]);
+});
+
 for (const isDamaged of [false, true]) {
   const what = isDamaged ? 'is damaged is sent again' : 'is there is installed, and not sent again';
   test(`a snapshot that had come whole before a crash and ${what} (slow)`, async () => {

@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import { utf8Text } from '../../../src/base/bytes.ts';
 import { sleep } from '../../../src/base/sleep.ts';
 import { runningCallsMsMax } from '../../../src/node/managed-store.ts';
+import { takeSnapshot } from '../../../src/node/replica/snapshots/snapshots.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import { backedUp, restored } from '../../support/backups.ts';
 import { electionMs, type NodeClusterOptions, text } from '../../support/node-cluster.ts';
@@ -160,6 +161,27 @@ test('after a start, the node reads no store of a partition that it does not lis
   await cluster.drive(cluster.node('c').read(1));
   assert.deepEqual(cluster.store('c').keys.toSorted(), keys.toSorted());
   assert.equal(readCount, 1, 'only the snapshot from before the restart');
+});
+
+test('the final snapshot of a merged partition is not replaced by one of its deleted store (slow)', async () => {
+  const held = Promise.withResolvers<void>();
+  await using cluster = await opened({ partitions: 2 }, (machine, nodeId) => ({
+    async restoreRange(...parameters) {
+      if (nodeId === 'c') await held.promise;
+      await machine.restoreRange(...parameters);
+    },
+  }));
+  const keys = await cluster.write('key', 12);
+  const { replicas } = cluster.seat('c').layers ?? assert.fail();
+  const source = replicas.partitions.get(2) ?? assert.fail();
+  await cluster.drive(cluster.node('a').mergePartitions(1, 2));
+  await cluster.until(() => replicas.ranges.retiredPartitions.has(source), 'c knows the merge');
+  Object.assign(cluster.store('c', 2), emptyStore());
+  const position = { index: source.applyState.lastApplied, term: source.raft.currentTerm };
+  assert.equal(takeSnapshot(replicas, source, position), undefined);
+  held.resolve();
+  await cluster.converge();
+  assert.deepEqual(cluster.store('c').keys.toSorted(), keys.toSorted());
 });
 
 test('a query that a restore overlaps is repeated (slow)', async () => {

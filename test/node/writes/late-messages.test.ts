@@ -83,6 +83,34 @@ test('an answer of an earlier leader that arrives while a snapshot is restored s
   assert.equal(answer, 'OUTCOME_UNKNOWN');
 });
 
+test('a forwarded write that is applied before its answer arrives ends at once, and is not repeated', async () => {
+  await using cluster = nodeCluster();
+  const held: (() => void)[] = [];
+  let isHeld = false;
+  const transport = tapped(cluster.network.transport(), (receive) => (peer, lane, frame) => {
+    if (isHeld && peer === 'a' && lane === 'bulk') held.push(() => receive(peer, lane, frame));
+    else receive(peer, lane, frame);
+  });
+  await Promise.all([cluster.open('a'), cluster.open('b', { transport }), cluster.open('c')]);
+  await cluster.makeLeader('a');
+  await cluster.converge();
+  let appliedCount = 0;
+  cluster.node('b').on('entryReplicated', () => void appliedCount++);
+  isHeld = true;
+  const answer = assert.rejects(cluster.node('b').replicate(1, 'put', text('forwarded')), {
+    code: 'OUTCOME_UNKNOWN',
+    message: /its result is no longer available/,
+  });
+  await cluster.run(20);
+  await cluster.makeLeader('c');
+  await cluster.converge();
+  isHeld = false;
+  for (const give of held) give();
+  await cluster.drive(answer, 1);
+  await cluster.converge();
+  assert.equal(appliedCount, 1);
+});
+
 test('a snapshot that arrives while entries wait for a slow state machine comes behind them', async () => {
   let goOn = (): void => {};
   let isStuck = true;
