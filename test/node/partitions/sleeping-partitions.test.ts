@@ -62,6 +62,20 @@ test('sleeping followers replace a silent leader within two election timeouts (s
   await assertSettles(cluster);
 });
 
+test('a busy leader, all of whose ticks come late, keeps its sleeping partitions (slow)', async () => {
+  await using cluster = await sleeping();
+  const before = terms(cluster);
+  const { clock } = cluster.seat('a');
+  for (const share of [0.1, 0.2, 0.3, 0.45, 0.7])
+    for (let round = 0; round < 20; round++) {
+      clock?.pause();
+      await cluster.run(share * electionMs);
+      clock?.resume();
+      await cluster.run(1);
+      assert.deepEqual(terms(cluster), before, `with turns of ${share} election timeouts`);
+    }
+});
+
 for (const lost of ['ab ac', 'ba ca', 'ab ac ba ca']) {
   test(`a sleeping leader steps down and is replaced when frames vanish on the ways ${lost} (slow)`, async () => {
     await using cluster = await sleeping();
