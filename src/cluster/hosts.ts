@@ -3,6 +3,7 @@
 // label (docs/internals/cluster.md#hosts).
 
 import type { NodeId } from '../ports/node-id.ts';
+import { isMajority } from '../raft/quorum.ts';
 
 /** The location that a node has last reported. */
 export interface Site {
@@ -74,6 +75,7 @@ export function hostProblem(voters: readonly Site[]): string | undefined {
   const countOf = (host: string): number => hosts.filter((each) => each === host).length;
   const [host] = hosts.toSorted((one, other) => countOf(other) - countOf(one));
   if (host === undefined || countOf(host) === 1) return undefined;
-  const risk = 2 * countOf(host) >= voters.length ? ', and the quorum would be lost with it' : '';
+  const keepsQuorum = isMajority(voters.length - countOf(host), voters);
+  const risk = keepsQuorum ? '' : ', and the quorum would be lost with it';
   return `host ${host} has ${countOf(host)} of ${voters.length} voters${risk}; add a host, or check the names of the hosts`;
 }

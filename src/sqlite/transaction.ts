@@ -1,7 +1,7 @@
 // The SQLite transaction in which a replica applies its entries. The Raft log has already made them
-// durable, and keeps them, because `appliedIndex()` gives only the index of a commit. So callers get
-// their results without waiting for SQLite's commit (the entries are then "answered"), and under
-// load one transaction spans many batches.
+// durable, and keeps them, because `appliedIndex()` gives only the index of a commit. So callers
+// get their results without waiting for SQLite's commit (the entries are then "answered"), and
+// under load one transaction spans many batches.
 //
 // But SQLite may lose that transaction as a whole. It rolls it back on a full disk, even during a
 // query. And after a failed full-text search, it may refuse to commit: the transaction is
