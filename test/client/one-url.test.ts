@@ -93,10 +93,9 @@ test('a retry keeps its URL for a proxy agent, which joins the origin and the pa
   const healthy = await singleServer(t);
   const { url } = await openBalancer(t, (await refusingServer(t, 'NO_LEADER')).url, healthy);
   await fillPool(healthy);
-  const dispatcher: { dispatch(request: { origin: string; path: string }): void } = Reflect.get(
-    globalThis,
-    Symbol.for('undici.globalDispatcher.1'),
-  );
+  const dispatcher = Reflect.get(globalThis, Symbol.for('undici.globalDispatcher.1')) as {
+    dispatch(request: { origin: string; path: string }): void;
+  };
   const { mock } = t.mock.method(dispatcher, 'dispatch');
   await createClient({ urls: [url] }).get('key');
   const sent = mock.calls.map(({ arguments: [{ origin, path }] }) => origin + path);

@@ -31,7 +31,7 @@ async function open(cluster: NodeCluster, nodeIds = 'abc') {
     starts: undefined,
     recordHash,
     complete: true,
-    acceptances: [...'abc'].map((nodeId, at) => ({
+    acceptances: ['a', 'b', 'c'].map((nodeId, at) => ({
       nodeId,
       nonce: `0${nodeId}`,
       replicaId: at + 1,
@@ -113,7 +113,7 @@ test('a lone founder lets another cluster speak, but yields only to one that has
 test('a caller names its own directory, that of the peer, and the lineage', async () => {
   await using cluster = nodeCluster();
   const { control, member } = await open(cluster);
-  const lineage = [...'12345678'];
+  const lineage = '12345678'.split('');
   const known = { ...control.cluster, roster: { ...control.cluster.roster, lineage } };
   const named = directoryChecks(() => ({ ...control, cluster: known })).namedTo('b');
   assert.deepEqual(named, [control.gossip.ownStart.nonce, ...member.directories, ...lineage]);

@@ -12,7 +12,7 @@ import type { Replicas } from '../state/context.ts';
 import { claimStoreFolder, removeLeftoverFolders, storeFolderOf } from './store-files.ts';
 
 test("a start deletes a store only if it is this log's, and its partition and replica are gone", async (t) => {
-  const directory = await temporaryDirectory(t);
+  const directory = temporaryDirectory(t);
   const homeOf = (logId: string) => ({ directory, logIds: [logId] }) as StoreHome;
   const leftover = 1;
   const kept = { mapped: 2, running: 3, refused: 4, foreign: 5, notMappedYet: 6 };
