@@ -115,6 +115,7 @@ function steppedTime(t: TestContext) {
 
 function contextOf({ body, signal }: RequestInit): HttpContext {
   const context: Partial<HttpContext> = {
+    headers: {},
     caller: fullCaller,
     authorize: () => fullCaller,
     address: () => 'client',
