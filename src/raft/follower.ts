@@ -59,14 +59,16 @@ export function handleAppendEntries(state: RaftState, message: AppendEntries): v
 }
 
 /**
- * A leader appends a membership change only when the one before is committed, so the later change
- * proves that. Leaders of releases 0.4.0 to 0.9.0 may send it with a lower commit index. This
- * corrects them, as far as the uncommitted entries are in memory.
+ * A leader appends a membership change only when the one before is committed, and so are all entries
+ * of earlier terms. The change therefore proves both. Leaders of releases 0.4.0 to 0.9.0 may send it
+ * with a lower commit index. This corrects them, except for a change of the same term that is no
+ * longer in memory.
  */
 function commitEarlierChanges(log: RaftLog): void {
   const uncommitted = log.tail.slice(Math.max(0, log.commitIndex + 1 - log.tailFirstIndex));
-  const earlier = uncommitted.filter(({ kind }) => kind === EntryKind.confChange).at(-2);
-  if (earlier !== undefined) commitTo(log, earlier.index);
+  const [last, earlier] = uncommitted.filter(({ kind }) => kind === EntryKind.confChange).reverse();
+  const run = log.termRuns.find(({ term }) => term === last?.term);
+  if (run !== undefined) commitTo(log, Math.max(run.firstIndex - 1, earlier?.index ?? 0));
 }
 
 export function handleHeartbeat(state: RaftState, message: Heartbeat): void {

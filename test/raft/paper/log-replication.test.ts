@@ -4,10 +4,11 @@
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
 import { campaign } from '../../../src/raft/raft.ts';
-import type { PeerMessage, ReplicaId, Term } from '../../../src/raft/types.ts';
+import { EntryKind, type PeerMessage, type ReplicaId, type Term } from '../../../src/raft/types.ts';
 import {
   act,
   type CoreCluster,
+  crash,
   deliver,
   deliverAll,
   elect,
@@ -21,6 +22,7 @@ import {
   pass,
   proposeTexts,
   replicaOf,
+  restart,
   settle,
   stateOf,
   tickOne,
@@ -185,6 +187,22 @@ describe('§5.3', () => {
     deliver(cluster, appendOf({ from: 3, to: 1, term: 2 }, { previous, leaderCommit: 9 }));
     // Entries 3 and 4 may not be the leader's.
     assert.equal(stateOf(cluster, 1).log.commitIndex, 2);
+  });
+
+  it('a membership change, and no other entry, proves that the terms before its own are committed', () => {
+    for (const [kind, commitIndex] of [
+      [EntryKind.confChange, 4],
+      [EntryKind.normal, 1],
+    ] as const) {
+      const cluster = clusterWithLog([1, 1, 1, 2, 2]);
+      // Its uncommitted entries, which may include a change, are then on its disk only.
+      crash(cluster, 1);
+      restart(cluster, 1);
+      const entries = [{ ...entryOf(7, 2, ''), kind }];
+      const append = { previous: { index: 6, term: 2 }, entries, leaderCommit: 1 };
+      deliver(cluster, appendOf({ from: 3, to: 1, term: 2 }, append));
+      assert.equal(stateOf(cluster, 1).log.commitIndex, commitIndex);
+    }
   });
 
   it('an append below the commit index is answered with what is committed', () => {
