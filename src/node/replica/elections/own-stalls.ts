@@ -22,6 +22,7 @@ export const timeoutLimits = {
 export function measureStalls(replicas: Replicas, latenessMs: number): void {
   const { ownStalls: stalls, settings, node } = replicas;
   const { busySinceMs, syncCount } = replicas.writer;
+  stalls.isTickLate = latenessMs >= settings.tickMs;
   noteDelay(replicas, stalls.last, latenessMs / settings.tickMs);
   if (busySinceMs !== stalls.writeSinceMs) {
     noteDelay(replicas, stalls.last, stalls.writeTicks);

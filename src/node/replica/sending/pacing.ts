@@ -175,7 +175,7 @@ function isHeartbeatOmitted(replicas: Replicas, partition: Partition, message: H
   // Partition 0 does not sleep. While it is idle, its heartbeats travel with the node's own
   // (`pulses.ts`).
   if (partition.id === 0 && isIdleFollower(partition, message))
-    return !isBeatDue(replicas, partition);
+    return !replicas.ownStalls.isTickLate && !isBeatDue(replicas, partition);
   const { pace, raft } = partition;
   if (!thinsOutHeartbeats(replicas) || pace === undefined || !isReplicating(partition, message))
     return false;

@@ -58,15 +58,12 @@ export function reviewExchanges(replicas: Replicas): void {
   }
 }
 
-/**
- * Called at every tick, after the partitions.
- * @param latenessMs by which the timer has missed this tick
- */
-export function sendPulses(replicas: Replicas, latenessMs = 0): void {
-  const { heartbeatTicks, electionTicks, tickMs } = replicas.settings;
+/** Called at every tick, after the partitions. */
+export function sendPulses(replicas: Replicas): void {
+  const { heartbeatTicks, electionTicks } = replicas.settings;
   const pulseTicks = Math.max(heartbeatTicks, Math.floor(electionTicks / idlePulses));
   // A busy node has fewer ticks than the peers that wait for its pulse.
-  const isDue = latenessMs >= tickMs || replicas.node.tickCount % pulseTicks === 0;
+  const isDue = replicas.ownStalls.isTickLate || replicas.node.tickCount % pulseTicks === 0;
   for (const exchange of replicas.quiescence.pulseExchanges.values()) {
     const notices: Notice[] = [];
     for (const notice of exchange.state === 'up' ? exchange.unconfirmed.values() : []) {

@@ -15,6 +15,8 @@ export interface OwnStalls {
   readonly last: Delay;
   /** The last stall of the disk. Its scale is 1 once the disk has been seen to be quick again. */
   readonly disk: Delay;
+  /** Whether the timer has missed a whole tick before the last one. */
+  isTickLate: boolean;
   /** When the running write began, and the ticks that it has taken so far; 0 without a write. */
   writeSinceMs: number | undefined;
   writeTicks: number;
@@ -45,6 +47,7 @@ export function newOwnStalls(): OwnStalls {
   return {
     last: noDelay(),
     disk: noDelay(),
+    isTickLate: false,
     writeSinceMs: undefined,
     writeTicks: 0,
     diskShare: 0,
