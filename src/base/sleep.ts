@@ -15,6 +15,16 @@ export function nextTurn(clock: { defer(callback: () => void): void }): Promise<
 }
 
 /**
+ * Like `Promise.reject`, for the refusals of an overload. It rejects only after the caller has added
+ * its handler, so Node.js need not track the rejection as unhandled, which costs five times as much.
+ */
+export function rejectSoon(error: Error): Promise<never> {
+  const { promise, reject } = Promise.withResolvers<never>();
+  void Promise.resolve(error).then(reject);
+  return promise;
+}
+
+/**
  * Like `nextTurn`, but only `countMax` callers resume in each turn of the event loop, in the order
  * of their calls.
  */

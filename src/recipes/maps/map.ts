@@ -85,6 +85,7 @@ export interface ReplicatedMap<Value> {
 const checkWatch = optionsCheck({ prefix: anOption, after: anOption, signal: anOption });
 const checkOptions = optionsCheck({ ...writeOptions, ifRevision: anOption });
 const checkSet = optionsCheck({ ...writeOptions, ifRevision: anOption, ttlMs: anOption });
+const checkedSet = { ...set, checkOptions: checkSet };
 
 /** @throws INVALID_ARGUMENT */
 export function mapOf<Value>(context: Context, name: string): ReplicatedMap<Value> {
@@ -101,7 +102,7 @@ export function mapOf<Value>(context: Context, name: string): ReplicatedMap<Valu
     set(key, value, { ifRevision, ttlMs, ...options } = {}) {
       const write = { name, key, value, ifRevision };
       return ttlMs === undefined
-        ? send(context, { ...set, checkOptions: checkSet }, write, options)
+        ? send(context, checkedSet, write, options)
         : send(context, { ...setExpiring, checkOptions: checkSet }, { ...write, ttlMs }, options);
     },
     keepAlive: (key, value, options) => keepAlive(context, { name, key, value }, options),

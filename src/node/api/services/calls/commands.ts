@@ -8,6 +8,7 @@
 // in another thread.
 
 import { passGuards } from '../../../../base/command-guards.ts';
+import { rejectSoon } from '../../../../base/sleep.ts';
 import { isThenable, onRejection } from '../../../../base/thenables.ts';
 import { asError } from '../../../../base/thrown.ts';
 import { resultOf } from '../../../../services/commands/outcome.ts';
@@ -93,7 +94,7 @@ export function writeParsed(
   const refusal = directCalls.refusalOf(to, options);
   if (refusal !== undefined) {
     resultHandler?.noteFailure(refusal);
-    return Promise.reject(refusal);
+    return rejectSoon(refusal);
   }
   const call = singleInputCall(method, key, input);
   const data = encodedCall(access, to, call);

@@ -8,6 +8,7 @@
 import { KommanderError } from '../../../../base/errors.ts';
 import { timerMsMax } from '../../../../base/option-table.ts';
 import type { Parts } from '../../../../base/parts.ts';
+import { rejectSoon } from '../../../../base/sleep.ts';
 import type { ProposalInput, StateMachine } from '../../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../../ports/wal.ts';
 import type { LogIndex } from '../../../../raft/types.ts';
@@ -110,7 +111,7 @@ export function typedPartition<State, Command, Result, Queries>(
       // Under overload, encoding the refused commands would take the time of the accepted ones.
       const refusal =
         options?.retry === true ? owner.directCalls?.refusalOf(to, options) : undefined;
-      return refusal ? Promise.reject(refusal) : calls.replicate(command, options as never);
+      return refusal ? rejectSoon(refusal) : calls.replicate(command, options as never);
     }) as typeof calls.replicate,
     async *entries(options) {
       const outcomeAt = outcomeFinder({ node, partitionId, instance, signal: options?.signal });
