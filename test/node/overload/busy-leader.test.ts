@@ -7,8 +7,8 @@ import { test } from 'node:test';
 import { must } from '../../../src/base/assert.ts';
 import { type LoadedCluster, loadedCluster } from '../../support/loaded-cluster.ts';
 
-const termsOf = ({ drive, on }: LoadedCluster): Promise<number[]> =>
-  drive(on('b', async (node) => node.status().partitions.map(({ term }) => term)));
+const termsOf = (cluster: LoadedCluster): Promise<number[]> =>
+  cluster.drive(cluster.on('b', async (node) => node.status().partitions.map(({ term }) => term)));
 
 /** Lets the turns of node a grow to `turnMs`, as those of callers who fall behind their schedule. */
 async function keepBusy(cluster: LoadedCluster, turnMs: number, isWriting: boolean): Promise<void> {
