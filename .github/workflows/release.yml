@@ -4,7 +4,8 @@ name: Release
 
 on:
   push:
-    tags: ["v*"]
+    # npm refuses a prerelease that has no tag of its own there.
+    tags: ["v*", "!v*-*"]
 
 permissions:
   contents: read
