@@ -65,16 +65,16 @@ export class Shard implements StateMachine {
     return this.snapshotRange(allHashes);
   }
 
-  /** A line for each row. The iterator is made before the first piece, and sees no later write. */
+  /** A line for each row. The iterator is made before the first chunk, and sees no later write. */
   async *snapshotRange(range: Hashes): AsyncIterable<Uint8Array> {
-    let piece = lineOf(['index', (await this.db.get('index')) ?? '0']);
+    let chunk = lineOf(['index', (await this.db.get('index')) ?? '0']);
     for await (const row of this.db.iterator(rowsIn(range))) {
-      piece += lineOf(row);
-      if (piece.length < 65_536) continue;
-      yield Buffer.from(piece);
-      piece = '';
+      chunk += lineOf(row);
+      if (chunk.length < 65_536) continue;
+      yield Buffer.from(chunk);
+      chunk = '';
     }
-    yield Buffer.from(piece);
+    yield Buffer.from(chunk);
   }
 
   /** The index is 0 until all rows are there, so the node repeats a restore that a crash ends. */
@@ -99,8 +99,8 @@ export class Shard implements StateMachine {
     await this.db.clear(rowsIn(range));
     const decoder = new TextDecoder();
     let [index, rest] = ['0', ''];
-    for await (const piece of data ?? []) {
-      const lines = (rest + decoder.decode(piece, { stream: true })).split('\n');
+    for await (const chunk of data ?? []) {
+      const lines = (rest + decoder.decode(chunk, { stream: true })).split('\n');
       rest = lines.pop() ?? '';
       const rows = new Map(lines.map((line) => JSON.parse(line) as [string, string]));
       index = rows.get('index') ?? index;

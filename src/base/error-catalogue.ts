@@ -93,7 +93,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   TRANSFER_TIMEOUT: transient,
   /** The change was not started. Another is in progress, or new voters are behind. Try again. */
   MEMBERSHIP_REFUSED: transient,
-  /** The change of members is not complete. Call again to continue. */
+  /** The membership change is not complete. Call again to continue. */
   MEMBERSHIP_TIMEOUT: transientMayHaveCommitted,
   /**
    * The partition map was old, or the range is being handed over. Ask `partitionOf` again, or use

@@ -75,7 +75,7 @@ export function marginsOf(cluster: ClusterOverview, assumedDown: readonly string
         !absent.has(id) && stopped.every(({ nodeId }) => nodeId !== id);
       const spareOf = (voters: readonly string[]): number =>
         voters.filter(works).length - Math.floor(voters.length / 2) - 1;
-      // During a change of members, the former voters need their majority too.
+      // During a membership change, the former voters need their majority too.
       const { voters, votersOutgoing = voters } = partition;
       return {
         partition,

@@ -16,7 +16,7 @@ import type { RaftState } from './state.ts';
 import { type RequestVote, Role } from './types.ts';
 
 /**
- * What this replica does about a rival's request; undefined if nothing but answer it.
+ * What this replica does about a competing candidate's request; undefined if it only answers.
  *
  * @param groupNumber given if the node has many groups. In the odd ones the higher id wins, so that
  *   one node does not win all ties.
@@ -31,8 +31,8 @@ export function breakTie(
   const idLead = (groupNumber ?? 0) % 2 === 0 ? request.from - id : id - request.from;
   const isWinner = (logLead || idLead) > 0;
   if (!request.preVote) {
-    const isRival = request.term === currentTerm && state.votedFor === id;
-    return isRival && state.leader === undefined && !isWinner ? 'yield' : undefined;
+    const isCompeting = request.term === currentTerm && state.votedFor === id;
+    return isCompeting && state.leader === undefined && !isWinner ? 'yield' : undefined;
   }
   // A replica that cannot get a quorum must not block the other for ever.
   if (2 * state.electionElapsed >= state.config.electionTicks) return undefined;

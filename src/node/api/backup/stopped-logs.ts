@@ -189,7 +189,7 @@ async function reportOf(api: Api, partition: Partition): Promise<LogReport> {
   const termEnds = runs
     .map(({ term }, at) => ({ term, index: (runs[at + 1]?.firstIndex ?? throughIndex + 1) - 1 }))
     .filter(({ term, index }, at) => index >= commitIndex && term !== runs[at + 1]?.term);
-  // A stopped replica has applied no change of members since its base.
+  // A stopped replica has applied no membership change since its base.
   let { confState } = partition.raft;
   let isChanging = false;
   const lastChange = Math.min(throughIndex, log.confChangeIndex);

@@ -206,7 +206,7 @@ export interface LogReport extends VoterSets {
   readonly commitIndex: LogIndex;
   /** The last entry of each term, from that of `commitIndex` on. */
   readonly termEnds: readonly LogPosition[];
-  /** Whether a change of members follows `commitIndex`. */
+  /** Whether a membership change follows `commitIndex`. */
   readonly isChanging: boolean;
 }
 

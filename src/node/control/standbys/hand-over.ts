@@ -35,7 +35,7 @@ export async function handVotesOver(control: Control): Promise<void> {
   if (isHopeless()) return;
   const voted = [...replicas.partitions.values()].filter(hasVote);
   const stuckMs = Math.min(replacedElections * settings.electionMs, stuckMsMax);
-  // Grows with every change of members in these partitions.
+  // Grows with every membership change in these partitions.
   const position = (): number => voted.reduce((sum, { raft }) => sum + raft.confIndex, 0);
   let last = { position: position(), atMs: nowMs(control) };
   const isStuck = (): boolean => {

@@ -55,7 +55,11 @@ export function nextCampaigns(replicas: Replicas, urgent: Partition[]): Set<Part
  * Does what `breakTie` decides about a request that has crossed this replica's own.
  * @returns whether the request is still to be answered
  */
-export function meetRival(replicas: Replicas, partition: Partition, request: RequestVote): boolean {
+export function meetCompetitor(
+  replicas: Replicas,
+  partition: Partition,
+  request: RequestVote,
+): boolean {
   const { raft, id } = partition;
   const decision = breakTie(raft, request, isCrowded(replicas) ? id : undefined);
   if (decision === 'insist') {

@@ -6,7 +6,7 @@
 import type { FrameItem, NodeId } from '../../../ports/transport.ts';
 import type { PeerMessage } from '../../../raft/types.ts';
 import { awaitsFirstGossip, noteForwardAnswered, noteReceiving } from '../../peers/index.ts';
-import { meetRival } from '../elections/campaigns.ts';
+import { meetCompetitor } from '../elections/campaigns.ts';
 import { noteLeaderPosition } from '../lag/lagging-replica.ts';
 import { noteElectionMessage } from '../leadership/last-resort.ts';
 import { showsLostLog } from '../membership/denials.ts';
@@ -115,7 +115,7 @@ function receiveMessage(
   if (message.type === 'requestVote') {
     // The request may wake a sleeping replica.
     noteCandidate(replicas, partition, message.from);
-    if (!meetRival(replicas, partition, message)) return;
+    if (!meetCompetitor(replicas, partition, message)) return;
   }
   // A busy leader times the acknowledgements of the followers on which callers wait
   // (`callingFollowers`).

@@ -116,7 +116,7 @@ function performRequest(
   }
   if (!checksSettled || settlingIndex(partition) !== undefined) return;
   // Followers store the commit index lazily. If the remaining voters restarted before they had
-  // stored that the last change of members is committed, they would come back with the former
+  // stored that the last membership change is committed, they would come back with the former
   // members, and wait for the votes of nodes that are gone. So append an empty entry: a replica
   // that acknowledges it has stored the commit index that came with it. Once that entry is
   // committed, the members are settled.

@@ -1,7 +1,7 @@
 // Admission control: a write enters the log only if it can be answered in time. While the
 // partition's window is full (`window.ts`), writes are `held`, in their order, on the node of their
 // callers. There their deadlines are known, and a failure has no effect. Forwarded writes and the
-// library's own entries pass them, so that checkpoints, splits and changes of members still work.
+// library's own entries pass them, so that checkpoints, splits and membership changes still work.
 //
 // A burst may use all of its callers' time. Only when that has proved to be too little does the
 // partition shed load: it then holds few writes and refuses the rest at once, so that no backlog is

@@ -168,7 +168,7 @@ export interface PartitionOverview
   > {
   /** Its name in the option `machines`; absent if it has none. */
   readonly machine?: string;
-  /** During a change of members, the former voters. A majority of them is needed too. */
+  /** During a membership change, the former voters. A majority of them is needed too. */
   readonly votersOutgoing?: readonly NodeId[];
   /** The indexes in `findings` of those that affect it, also beyond their first 100 partitions. */
   readonly findingIndexes?: readonly number[] | undefined;
@@ -290,7 +290,7 @@ export interface ReplicaReport {
   readonly term: Term;
   readonly leader: NodeId | undefined;
   readonly voters: readonly NodeId[];
-  /** During a change of members, the former voters. A majority of them is needed too. */
+  /** During a membership change, the former voters. A majority of them is needed too. */
   readonly votersOutgoing: readonly NodeId[];
   readonly learners: readonly NodeId[];
   readonly lastIndex: LogIndex;

@@ -58,7 +58,7 @@ export interface PartitionChange {
   readonly partitions: readonly PartitionInfo[];
   /** The voters of these partitions when the change was planned. */
   readonly voters: readonly NodeId[];
-  /** The planned changes of members that bring the partitions of a merge to the same nodes. */
+  /** The planned membership changes that bring the partitions of a merge to the same nodes. */
   readonly steps: readonly MemberStep[];
 }
 

@@ -19,7 +19,7 @@ const lateEffectElections = 20;
 /**
  * Records what may justify the loss of a vote: when each node was last not firmly wanted as a voter
  * (`unwantedAtMs`), and the fewest voters of each merge's target (`targetCounts`). Called regularly
- * and before changes of members.
+ * and before membership changes.
  */
 export function noteWishes(world: World): void {
   const { wantedRoles, unwantedAtMs, targetCounts, configurations } = fleetOf(world);

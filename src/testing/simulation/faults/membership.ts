@@ -8,6 +8,7 @@ import type { KommanderNode } from '../../../node/shared/api/node.ts';
 import type { MembershipChange } from '../../../ports/calls.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
+import { isMajority, quorumSize } from '../../../raft/quorum.ts';
 import type { ConfState, LogIndex } from '../../../raft/types.ts';
 import { oneOf } from '../plan/options.ts';
 import { ViolationError } from '../records/violation.ts';
@@ -48,7 +49,7 @@ export function changeMembers(
   const lost = lostHosts(world);
   const lostCount = wanted.voters.filter((nodeId) => lost.has(nodeId)).length;
   if (wanted.voters.length < votersMin) return;
-  if (2 * (wanted.voters.length - lostCount) <= wanted.voters.length) return;
+  if (!isMajority(wanted.voters.length - lostCount, wanted.voters)) return;
   const minimalChanges = differences(nodeIds, { voters, learners }, wanted);
   if (minimalChanges.length === 0) return;
   const calledProcess = random.below(2) === 0 ? leader : oneOf(random, openProcesses(world));
@@ -117,7 +118,7 @@ function nodesToDisturb(
   const newcomersFirst = [...voters].sort(
     (a, b) => Number(former.includes(a)) - Number(former.includes(b)),
   );
-  const majority = newcomersFirst.slice(0, Math.floor(voters.length / 2) + 1);
+  const majority = newcomersFirst.slice(0, quorumSize(voters.length));
   return nodeIds.filter((nodeId) => !majority.includes(nodeId));
 }
 
@@ -229,10 +230,11 @@ export function keepsQuorumsWithout(world: World, host: Host): boolean {
   const lost = lostHosts(world);
   lost.add(host.nodeId);
   // In a run whose partitions change, any `votersMin` nodes may become the voters of a partition.
-  if (world.ranges !== undefined && 2 * lost.size >= world.ranges.votersMin) return false;
+  const fewest = world.ranges?.votersMin;
+  if (fewest !== undefined && fewest - lost.size < quorumSize(fewest)) return false;
   return possibleVoters(world).every((voters) => {
     const intactCount = voters.filter((nodeId) => !lost.has(nodeId)).length;
-    return 2 * intactCount > voters.length;
+    return isMajority(intactCount, voters);
   });
 }
 
