@@ -15,8 +15,9 @@ export function nextTurn(clock: { defer(callback: () => void): void }): Promise<
 }
 
 /**
- * Like `Promise.reject`, for the refusals of an overload. It rejects only after the caller has added
- * its handler, so Node.js need not track the rejection as unhandled, which costs five times as much.
+ * Like `Promise.reject`, for the refusals of an overload. It rejects only after the caller has
+ * added its handler, so Node.js need not track the rejection as unhandled, which costs five times
+ * as much.
  */
 export function rejectSoon(error: Error): Promise<never> {
   const { promise, reject } = Promise.withResolvers<never>();

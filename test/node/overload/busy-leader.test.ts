@@ -10,7 +10,7 @@ import { type LoadedCluster, loadedCluster } from '../../support/loaded-cluster.
 const termsOf = (cluster: LoadedCluster): Promise<number[]> =>
   cluster.drive(cluster.on('b', async (node) => node.status().partitions.map(({ term }) => term)));
 
-/** Lets the turns of node a grow to `turnMs`, as those of callers who fall behind their schedule. */
+/** Lets the turns of node a grow to `turnMs`, as when callers fall behind their schedule. */
 async function keepBusy(cluster: LoadedCluster, turnMs: number, isWriting: boolean): Promise<void> {
   const { loop, write } = must(cluster.sites[0], 'there are callers');
   const writes: Promise<unknown>[] = [];
