@@ -1,7 +1,18 @@
 // `npm run test:deploy [-- RECIPE…]`: builds the images from the packed package, and runs the
 // recipes of deploy/, each in network, mount and process namespaces of its own: with the key-value
 // server, and as RECIPE-blog with examples/blog.
-// docs/internals/testing.md#deployment-tests says what is real there and what is not.
+// The blog has a local folder for the shared file system, and MinIO for the S3 bucket.
+//
+// - Image: each `RUN`, and the resulting files, user, command and health check are real. The other
+//   instructions are simulated on the host's Debian.
+// - Compose: `docker compose config`, the read-only root, limits and signals are real. Volumes,
+//   names and published ports are simulated.
+// - Kubernetes: `kubectl`, the API server and its controllers, the user, the read-only root and the
+//   memory limit are real. The kubelet, DNS and the service are simulated. Network policy, spreading
+//   and seccomp are only validated.
+// - systemd: it really runs as process 1, with journal and sandbox. The installation is simulated.
+//
+// docs/internals/testing.md#deployment-tests lists what is not run.
 //
 // It needs Linux, root, and Debian's runc, iproute2, dnsmasq-base, openssl, curl, systemd and
 // etcd-server, with docker-compose, kubernetes-client, kubernetes-server and minio-server from
