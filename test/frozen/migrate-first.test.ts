@@ -204,6 +204,7 @@ test('migrate works with a node of 0.7.0, which refuses the later fields', async
     details: { argument: 'body' },
   };
   const server = createServer((request, response) => {
+    if (request.url === '/healthz') return void response.end();
     void json(request).then((body) => {
       const isKnown = Object.keys(body as object).join() === 'service,migrations,keys';
       response.writeHead(isKnown ? 200 : 400, { 'content-type': 'application/json' });
