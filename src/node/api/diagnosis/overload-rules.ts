@@ -48,7 +48,12 @@ export function overloadFindings({ overloads }: Facts): Finding[] {
   const reports = [...(overloads ?? [])].flatMap(([nodeId, all]) =>
     all.map((each) => ({ ...each, nodeId })),
   );
-  return [...Map.groupBy(reports, ({ limitedBy }) => limitedBy)].map(([limitedBy, alike]) => {
+  // Nodes may disagree about a partition. `replication` only says that one has seen no other limit.
+  const limitOf = ({ partitionId }: Overload): Overload['limitedBy'] =>
+    (['apply', 'disk'] as const).find((limit) =>
+      reports.some((each) => each.partitionId === partitionId && each.limitedBy === limit),
+    ) ?? 'replication';
+  return [...Map.groupBy(reports, limitOf)].map(([limitedBy, alike]) => {
     const partitionIds = [...new Set(alike.map((each) => each.partitionId))].sort((a, b) => a - b);
     const subject =
       partitionIds.length > 1
