@@ -44,6 +44,8 @@ export interface Load {
   readonly earlier?: Id;
   readonly clients?: number;
   readonly timeoutMs?: number;
+  /** The callers on a node abort each write after this time. */
+  readonly abortMs?: number;
   readonly options?: Partial<StartOptions>;
 }
 
@@ -202,9 +204,15 @@ export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedC
     const [node, loop] = [nodeOf(id), loops[id]];
     const recipes = openRecipes(node, { clock: loop });
     const service = kind === 'command' ? node.service(hot) : undefined;
+    function ownLimits(): object {
+      if (load.abortMs === undefined) return limits;
+      const controller = new AbortController();
+      loop.setTimer(load.abortMs, () => controller.abort());
+      return { ...limits, signal: controller.signal };
+    }
     return {
       loop,
-      write(serial, options = limits) {
+      write(serial, options = ownLimits()) {
         if (service !== undefined) return service.put(inputOf(serial), options);
         const data = `${serial}`.padEnd(isOnDisk ? diskWriteBytes : 0);
         return kind === 'map'

@@ -31,6 +31,8 @@ import {
 } from './window.ts';
 
 const movingEntriesMax = 256;
+/** A node always gets this part of the window (`roomOf`). */
+const shareMin = 1 / 4;
 
 /**
  * Called before the queue is appended or forwarded. Leaves in it what the window has room for,
@@ -57,8 +59,11 @@ export function admitWrites(replicas: Replicas, partition: Partition): void {
     const { origin, size } = proposal;
     if (origin.kind === 'local' && size > 0 && proposal.serial === 0 && !origin.wait.isUrgent) {
       const addedCount = admission.sentCount - sentCount;
-      const isInTime = now + (backlog + addedCount) * commandMs < dueMsOf(origin.wait);
-      if (admission.held.length > 0 || addedCount >= room || (!isInTime && sentCount > 0)) {
+      const restMs = dueMsOf(origin.wait) - now;
+      const count = expectedCountOf(admission, backlog, addedCount + size);
+      const queueMs = count * commandMs * marginOf(admission, restMs);
+      const isDoubtful = queueMs >= restMs && admission.sentCount > 0;
+      if (admission.held.length > 0 || addedCount >= room || isDoubtful) {
         hold(admission, proposal, origin.wait, now);
         continue;
       }
@@ -113,7 +118,7 @@ export function reviewHeldWrites(
   const isOverloaded = isAdvancing(replicas, partition);
   if (isOverloaded) shedIfHopeless(admission, now);
   const staleAtMs =
-    now - Math.min(4 * targetMsOf(replicas, partition), admission.shedTimeoutMs / 3);
+    now - Math.min(3 * targetMsOf(replicas, partition), admission.shedTimeoutMs / 3);
   const isDeferring = defersToLeader(replicas, partition) || bypassesDisk(replicas, partition);
   const isLeader = partition.raft.role === Role.leader;
   let notAccepted: KommanderError | undefined;
@@ -124,6 +129,7 @@ export function reviewHeldWrites(
     const isMisrouted =
       (!isLeader && !proposal.mayForward) ||
       proposal.rangeVersion < partition.keyRange.applied.version;
+    if (wait.isSettled) admission.abandonedCount += proposal.size;
     if (wait.isSettled || (isDeferring && wait.mayMove) || (isLate && !isOverloaded)) {
       notAccepted ??= proposalNotAccepted(replicas, partition);
       fail(partition, proposal, notAccepted);
@@ -167,7 +173,7 @@ function hold(
 
 function beginMeasuring(admission: Admission, now: number): void {
   admission.busySinceMs = now;
-  admission.answeredCount = 0;
+  admission.answeredCount = admission.abandonedCount = 0;
 }
 
 function release(
@@ -185,11 +191,10 @@ function release(
   for (const held of admission.held) {
     if (addedCount >= room) break;
     const { size } = held.proposal;
-    const count = backlog + addedCount + size;
+    const count = expectedCountOf(admission, backlog, addedCount + size);
     const restMs = dueMsOf(held.wait) - now;
     const isShed = timeoutMsOf(held) <= admission.shedTimeoutMs;
-    // While writes are refused anyway, a margin costs nothing.
-    const queueMs = count * Math.max(commandMs, entryMs) * (isShed ? 2 : 1);
+    const queueMs = count * Math.max(commandMs, entryMs) * marginOf(admission, timeoutMsOf(held));
     const isDoubtful = baseMs + queueMs > restMs;
     // The estimate may rest on a stall, or on a few slow calls. So a burst is not refused for it,
     // but goes on one proposal at a time until an answer corrects it. Shedding needs answers too.
@@ -206,6 +211,16 @@ function release(
   }
   admission.held.splice(0, takenCount);
   admission.releasedCount += addedCount;
+}
+
+/** The backlog once this node has added its writes, and the other nodes as many as they would. */
+function expectedCountOf({ share }: Admission, backlog: number, addedCount: number): number {
+  return backlog + addedCount / Math.max(share, shareMin);
+}
+
+/** While writes with this timeout are refused anyway, a margin of safety costs nothing. */
+function marginOf({ shedTimeoutMs }: Admission, timeoutMs: number): number {
+  return timeoutMs <= shedTimeoutMs ? 2 : 1;
 }
 
 function requeue(partition: Partition, admission: Admission, held: HeldWrite, now: number): void {
@@ -228,7 +243,8 @@ function refuse(
 
 /**
  * Begins to shed if writes keep coming although the queue is full, or although they cannot have
- * their turn in time at the rate that has held for a third of their timeout.
+ * their turn in time at the rate that has held for a third of their timeout. A signal tells no
+ * deadline, so it also begins if many callers leave before their turn.
  */
 function shedIfHopeless(admission: Admission, now: number): void {
   const newest = admission.held.at(-1) as HeldWrite;
@@ -236,8 +252,12 @@ function shedIfHopeless(admission: Admission, now: number): void {
   if (now - newest.sinceMs > calmMs / 4 || timeoutMs <= admission.shedTimeoutMs) return;
   const busyMs = now - admission.busySinceMs;
   const waitMs = admission.latencyMs + (admission.heldCount * busyMs) / admission.answeredCount;
-  const isFull = now - admission.fullAtMs < calmMs / 4 && busyMs > calmMs;
-  if (isFull || (busyMs > timeoutMs / 3 && waitMs > 1.1 * timeoutMs))
+  const isFull = now - admission.fullAtMs < calmMs / 4;
+  const isDeserted = admission.abandonedCount > admission.answeredCount / 4;
+  if (
+    ((isFull || isDeserted) && busyMs > calmMs) ||
+    (busyMs > timeoutMs / 3 && waitMs > 1.1 * timeoutMs)
+  )
     shedLike(admission, newest, now);
 }
 
