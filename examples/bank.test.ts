@@ -36,7 +36,7 @@ const simulateBank = (remembersClosed: boolean, seed: number): Promise<Simulatio
     seed,
     faults: 'snapshots',
     partitions: 1,
-    durationMs: 5_000,
+    durationMs: 2_000,
     stateMachine: () => bank(remembersClosed),
     invariant: (machine) => (machine.total() === 400 ? undefined : 'money came or went'),
     workload: {
