@@ -68,7 +68,10 @@ test('the package has all that its exports and pages lead to, and neither tests 
       ? file
           .replace(/^.*\/(?=LICENSE)/, 'node_modules/devalue/')
           .replace(/^dist.*\//, 'node_modules/devalue/src/')
-      : file.replace(/^dist/, 'src').replace(/(?:\.d\.ts|\.js)$/, '.ts');
+      : file
+          .replace(/^.*\/LICENSE-lit-html$/, 'node_modules/lit-html/LICENSE')
+          .replace(/^dist/, 'src')
+          .replace(/(?:\.d\.ts|\.js)$/, '.ts');
   assert.deepEqual(
     compiled.filter(
       (file) => /\.test\./.test(file) || !existsSync(path.join(root, sourceOf(file))),
