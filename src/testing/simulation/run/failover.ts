@@ -19,7 +19,7 @@ import {
 } from '../faults/interventions.ts';
 import { atNextFaultPoint } from '../faults/moments.ts';
 import { faultStarters, throttleClients } from '../faults/trials/degraded.ts';
-import { hasQuorumAmong, stayingProcesses } from '../faults/trials/health.ts';
+import { hasQuorumAmong, stayingProcesses, steadyProcesses } from '../faults/trials/health.ts';
 import { beginTrial } from '../faults/trials/trials.ts';
 import type { FaultKind } from '../plan/fault-kinds.ts';
 import { anyOf, oneOf, randomStreamOf } from '../plan/options.ts';
@@ -55,6 +55,8 @@ interface Loss {
   readonly isSilent?: true;
   /** The node runs on without a quorum, and must notice that. */
   readonly isCutOff?: true;
+  /** The node's heartbeats still arrive, so it must give way itself, to voters that it can ask. */
+  readonly mustGiveWay?: true;
   start(world: World, victim: NodeProcess, trial: Trial): void;
 }
 
@@ -78,10 +80,12 @@ const losses: Readonly<Record<string, Loss>> = {
   },
   diskHung: {
     isSilent: true,
+    mustGiveWay: true,
     start: (_, { host }, trial) => trial.delays.set(host.nodeId, () => Infinity),
   },
   entriesLost: {
     isSilent: true,
+    mustGiveWay: true,
     start(world, { host: { nodeId } }) {
       for (const to of world.hosts.keys())
         world.network.setLaneFault(nodeId, to, { kind: 'lost', lane: Lane.bulk });
@@ -118,7 +122,7 @@ async function loseNode(world: World, random: Random, role: Role): Promise<void>
     world.log.record(`${lostRole}-lost`, { nodeId: victim.host.nodeId }, { how: name });
     loss.start(world, victim, trial);
     // Only a write shows a leader that its disk hangs, or that its entries are lost.
-    if (name === 'diskHung' || name === 'entriesLost') {
+    if (loss.mustGiveWay) {
       for (const id of [0, ...partitionIds(world)]) askForCheckpoint(world, victim, id);
     }
     return victim;
@@ -225,7 +229,10 @@ async function expectLeaders(
   const ledIds = new Set<PartitionId>();
   for (let count = 0; count < 4 * patienceElections; count++) {
     loss?.renew();
-    const healthy = healthyProcesses(world, loss?.victim);
+    // The victim may still have a dead connection to a node that has lost its power before.
+    const isInReach = (each: NodeProcess): boolean =>
+      !loss?.mustGiveWay || hears(loss.victim, each) || steadyProcesses(world).includes(each);
+    const healthy = healthyProcesses(world, loss?.victim).filter(isInReach);
     const waitingIds = [0, ...partitionIds(world)].filter((id) => !ledIds.has(id));
     if (waitingIds.length === 0) return;
     for (const id of waitingIds) {
@@ -261,14 +268,16 @@ function leaderProblem(
 
 /** The members other than the victim, provided that they are well and all hear each other. */
 export function healthyProcesses(world: World, victim: NodeProcess | undefined): NodeProcess[] {
-  const hears = ({ layers }: NodeProcess, { host }: NodeProcess): boolean =>
-    layers?.replicas.quiescence.pulseExchanges.get(host.replicaId)?.state === 'up';
   const running = stayingProcesses(world).filter((each) => each !== victim);
   // A member that waits for its readmission is heard by nobody.
   const heard = running.filter((each) => running.some((other) => hears(other, each)));
   const isHealthy = (each: NodeProcess): boolean =>
     isWell(world, each) && heard.every((other) => other === each || hears(each, other));
   return heard.every(isHealthy) ? heard : [];
+}
+
+function hears({ layers }: NodeProcess, { host }: NodeProcess): boolean {
+  return layers?.replicas.quiescence.pulseExchanges.get(host.replicaId)?.state === 'up';
 }
 
 /** Whether the process runs, and its disk is neither full nor busy with a slow write. */

@@ -3,6 +3,7 @@
 // a leader, leave its joint configuration, and commit its whole log.
 
 import type { Random } from '../../../base/random.ts';
+import { changeOf } from '../../../cluster/partition-map.ts';
 import { Lane } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { isJoint } from '../../../raft/membership.ts';
@@ -125,6 +126,7 @@ async function expectProgressWithout(
         goals.set(id, Math.min(goals.get(id) ?? Infinity, leader.log.lastIndex));
       const hasCommitted = leader !== undefined && leader.log.commitIndex >= (goals.get(id) ?? 0);
       if (hasCommitted && !isJoint(leader.confState)) doneIds.add(id);
+      else if (neededIds.has(0) && awaitsEndOfSplit(world, id)) doneIds.add(id);
       else if (hasQuorumAmong(world, healthy, id)) waitedCounts.set(id, (before.get(id) ?? 0) + 1);
       if ((waitedCounts.get(id) ?? 0) <= progressElections) continue;
       throw new ViolationError(
@@ -135,4 +137,16 @@ async function expectProgressWithout(
     }
     await run(world, world.settings.electionMs);
   }
+}
+
+/**
+ * Whether a replica needs a snapshot of a split's source. It takes none before partition 0 has
+ * ended the split (`isTooEarly`), so the source then depends on that partition's quorum.
+ */
+function awaitsEndOfSplit(world: World, id: PartitionId): boolean {
+  const leader = leaderOf(world, id);
+  const change = leader?.layers && changeOf(leader.layers.replicas.cluster.map, id);
+  if (change?.kind !== 'split' || change.sourceId !== id) return false;
+  const peers = raftOf(leader, id)?.progress.values() ?? [];
+  return [...peers].some(({ state }) => state === 'snapshot');
 }
