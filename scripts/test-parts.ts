@@ -41,7 +41,8 @@ export const gatePaths: readonly string[] = [
   'test/raft/search/',
   'test/simulation/degraded.',
   'test/simulation/quick.',
-  'test/workflows/',
+  'test/workflows/faults.',
+  'test/workflows/fencing.',
   // Real processes, with kills.
   'test/backup/three-processes.',
   'test/examples/wallet.',
