@@ -103,7 +103,8 @@ function executeOrSkip(
   partition: Partition,
   queuedUnit: ApplyUnit,
 ): Promise<void> | undefined {
-  if (partition.keyRange.applied.isEmptied && needsState(queuedUnit)) return undefined;
+  if (partition.keyRange.applied.isEmptied && needsState(queuedUnit))
+    return passOver(partition, queuedUnit);
   const unit: ApplyUnit =
     queuedUnit.kind === 'entries'
       ? { kind: 'entries', entries: nextBatch(replicas, partition, queuedUnit) }
@@ -186,6 +187,15 @@ function nextBatch(
 
 function needsState({ kind }: ApplyUnit): boolean {
   return kind !== 'restore' && kind !== 'emptyMachine' && kind !== 'done';
+}
+
+/**
+ * A vote request can tell an emptied replica that the end of its log is committed. Those entries
+ * count as applied, or the replica would seem to be behind for ever.
+ */
+function passOver({ applyState }: Partition, unit: ApplyUnit): undefined {
+  if (unit.kind === 'entries') applyState.lastApplied = (unit.entries.at(-1) as Entry).index;
+  else if ('entry' in unit) applyState.lastApplied = unit.entry.index;
 }
 
 function applyEntries(
