@@ -59,7 +59,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A shipper writes without a look at what its place has.',
     profile: 'calm',
     model: 'backup-places',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'checkDestination', change: { returns: 'undefined' } }],
   },
   {

@@ -28,21 +28,21 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'vote-in-known-term-not-stored',
     says: 'A vote in a term that was stored before is not stored: after a restart it is given again.',
     profile: 'quick',
-    seed: 13,
+    seed: 3,
     places: [{ function: 'isPromiseChanged', change: { only: 'left', of: '||' } }],
   },
   {
     id: 'vote-stored-later',
     says: 'The host writes a vote in a known term in a quiet moment, after it was given.',
     profile: 'quick',
-    seed: 13,
+    seed: 3,
     places: [{ function: 'promiseOf', change: { only: 'left', of: '&&' } }],
   },
   {
     id: 'vote-for-everybody',
     says: 'While no leader is known, every candidate of the term gets a vote.',
     profile: 'quick',
-    seed: 3,
+    seed: 1,
     places: [{ function: 'handleRequestVote', change: { only: 'right', of: '&&' } }],
   },
   {
@@ -92,7 +92,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'previous-term-not-compared',
     says: 'An append is taken when there is an entry before it, whatever its term.',
     profile: 'quick',
-    seed: 12,
+    seed: 10,
     places: [
       {
         function: 'matches',
@@ -133,14 +133,14 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'probe-never-resumed',
     says: 'A lost append, or its lost answer, holds a replica back until the next term.',
     profile: 'quick',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'handleHeartbeatResponse', change: { without: 'isPaused' } }],
   },
   {
     id: 'window-never-freed',
     says: 'What is acknowledged stays in the window, which is full for ever.',
     profile: 'quick',
-    seed: 2,
+    seed: 1,
     places: [{ function: 'freeInflightsThrough', change: { condition: 'never' } }],
   },
   {
@@ -239,7 +239,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'snapshot-damage-not-noticed',
     says: 'Damage of a stored snapshot is given to a state machine, or to a peer.',
     profile: 'snapshots',
-    seed: 4,
+    seed: 8,
     places: [{ function: 'decodeBlock', change: { condition: 'never', at: 2 } }],
   },
   {
@@ -303,7 +303,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'change-before-first-commit',
     says: 'A new leader takes a change of the members before what it inherited is applied.',
     profile: 'membership',
-    seed: 17,
+    seed: 16,
     places: [{ function: 'becomeLeader', change: { without: 'pendingConfChangeIndex' } }],
   },
   {
@@ -392,7 +392,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'read-without-round',
     says: 'A leader answers a read without asking whether it still leads.',
     profile: 'moments',
-    seed: 6,
+    seed: 22,
     places: [{ function: 'handleReadIndex', change: { condition: 'always', at: 3 } }],
   },
   {
@@ -500,14 +500,14 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'later-leader-inherits',
     says: 'A later leader of the source leads the new partition in the term of the split.',
     profile: 'ranges',
-    seed: 78,
+    seed: 19,
     places: [{ function: 'leadAfterSplit', change: { only: 'right', of: '&&' } }],
   },
   {
     id: 'heir-ignores-election',
     says: 'The leader of a split leads the new partition although it has voted for another one there.',
     profile: 'ranges',
-    seed: 31,
+    seed: 84,
     places: [{ function: 'leadAfterSplit', change: { only: 'left', of: '&&' } }],
   },
   {

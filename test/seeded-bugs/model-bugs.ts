@@ -17,7 +17,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A new leader judges a write before it has applied the entries of earlier leaders.',
     profile: 'quick',
     model: 'sessions',
-    seed: 2,
+    seed: 4,
     places: [{ function: 'mustWait', beside: 'judge', change: { condition: 'never', at: 2 } }],
   },
   {
@@ -109,7 +109,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A repetition that began in time takes effect again if it arrives after its key was forgotten.',
     profile: 'moments',
     model: 'sessions',
-    seed: 4,
+    seed: 16,
     places: [{ function: 'dueExpiry', change: { property: 'throughStamp', is: '0' } }],
   },
   {
@@ -125,7 +125,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'After a split, all writes of a group go to the owner of its first key.',
     profile: 'ranges',
     model: 'sessions',
-    seed: 7,
+    seed: 40,
     places: [{ function: 'hasOutlivedRange', change: { returns: 'false' } }],
   },
   {
@@ -305,7 +305,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 8,
+    seed: 1,
     places: [
       { function: 'noteChanged', beside: 'compareAtCheckpoint', change: { returns: 'undefined' } },
     ],
@@ -334,7 +334,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 4,
+    seed: 37,
     places: [{ function: 'replaceByCopy', change: { without: 'useSnapshot' } }],
   },
   {

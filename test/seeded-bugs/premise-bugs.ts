@@ -15,7 +15,7 @@ export const premiseBugs: readonly SeededBug[] = [
     id: 'twin-is-heard',
     says: 'A node takes frames from whoever has the name of a member and the id of the cluster.',
     profile: 'twins',
-    seed: 4,
+    seed: 7,
     places: [
       { function: 'speaksForMember', change: { returns: 'control.cluster.genesis.isComplete' } },
     ],

@@ -10,7 +10,7 @@ export const savedStateBugs: readonly SeededBug[] = [
     says: 'A checkpoint compacts entries that came after the program had saved its state.',
     profile: 'quick',
     model,
-    seed: 1,
+    seed: 2,
     places: [
       {
         function: 'advanceBaseToSaved',

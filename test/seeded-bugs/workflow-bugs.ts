@@ -115,7 +115,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A guard lets a run skip a step that it has begun.',
     profile: 'calm',
     model: 'workflows',
-    seed: 51,
+    seed: 71,
     places: [{ function: 'addNote', beside: 'reopen', change: { without: 'set', at: 2 } }],
   },
   {
@@ -276,7 +276,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A run does both a removed step and the one that replaces it.',
     profile: 'calm',
     model: 'workflows',
-    seed: 4,
+    seed: 1,
     places: [{ function: 'mayBeRemoved', change: { returns: 'false' } }],
   },
   {
@@ -315,7 +315,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'After a retry, a wait takes a signal that came after a step which was undone.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
+    seed: 5,
     places: [{ function: 'rewind', beside: 'droppedIn', change: { without: 'outdatedBy' } }],
   },
   {
