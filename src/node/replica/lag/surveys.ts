@@ -27,7 +27,7 @@ import { observeMassEvent } from '../mass-events.ts';
 import type { Replicas } from '../state/context.ts';
 import { wakeFeeds } from '../state/feed.ts';
 import { isLagging } from '../state/lag.ts';
-import { isRunning, type Partition } from '../state/partition.ts';
+import { hasSoundState, isRunning, type Partition } from '../state/partition.ts';
 import { isSwitching } from '../state/services/steps.ts';
 import type { PulseExchange } from '../state/sleep.ts';
 import { cannotStore, committedIndex, notePeerPositions } from './lagging-replica.ts';
@@ -51,7 +51,7 @@ export const lagLimits = {
 } as const;
 
 interface Progress {
-  /** For each partition of the request; 0 without a running replica. */
+  /** For each partition of the request; 0 without a running replica whose state is sound. */
   readonly appliedIndexes: readonly LogIndex[];
   readonly canStore: boolean;
   readonly hasLastingLag: boolean;
@@ -70,7 +70,7 @@ export const progressTopic: Topic<readonly PartitionId[], Progress, Replicas> = 
   answer: (replicas, partitionIds) => ({
     appliedIndexes: partitionIds.map((id) => {
       const partition = replicas.partitions.get(id);
-      return partition !== undefined && isRunning(partition) ? partition.applyState.lastApplied : 0;
+      return partition && hasSoundState(partition) ? partition.applyState.lastApplied : 0;
     }),
     canStore: !cannotStore(replicas),
     hasLastingLag: replicas.lag.hasPersistentLag,

@@ -15,7 +15,7 @@ import { hasContact, nodesOf } from '../../peers/index.ts';
 import { progressOf } from '../lag/surveys.ts';
 import type { Replicas } from '../state/context.ts';
 import type { VoterProbe } from '../state/membership.ts';
-import type { Partition } from '../state/partition.ts';
+import { hasSoundState, type Partition } from '../state/partition.ts';
 import { markDirty } from '../turns.ts';
 
 /** A probe ends if its change was not asked for in so many election timeouts. */
@@ -88,7 +88,7 @@ function probeOf(
     probe = {
       index: raft.log.lastIndex,
       appliedIndex: applyState.lastApplied,
-      applying: new Set([raft.id]),
+      applying: new Set(hasSoundState(partition) ? [raft.id] : []),
       askTicks: new Map(),
       verdictTick: undefined,
       endTick: 0,
