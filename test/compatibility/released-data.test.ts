@@ -16,12 +16,14 @@ import { assertIndexesWhole } from './upgrades/stored-indexes.ts';
 import { assertLeasesWhole } from './upgrades/stored-leases.ts';
 import { assertLibraryWhole } from './upgrades/stored-library.ts';
 import { assertLogsWhole } from './upgrades/stored-logs.ts';
+import { assertManagedStoresWhole } from './upgrades/stored-managed-stores.ts';
 import { assertOwnStoresWhole } from './upgrades/stored-own-stores.ts';
 import { assertPostingsWhole } from './upgrades/stored-postings.ts';
 import { assertSalesWhole } from './upgrades/stored-sales.ts';
 import { assertFixedServersWhole, assertServersWhole } from './upgrades/stored-servers.ts';
 import { assertServicesWhole } from './upgrades/stored-services.ts';
 import { assertStandbysWhole } from './upgrades/stored-standbys.ts';
+import { assertTimerOrderWhole } from './upgrades/stored-timer-order.ts';
 import { assertTimersWhole } from './upgrades/stored-timers.ts';
 
 const fixtures = join(import.meta.dirname, '../fixtures/releases');
@@ -57,10 +59,15 @@ const checks: Readonly<Record<string, (t: TestContext, directory: string) => Pro
   'ead77db/log-rocksdb': assertOwnStoresWhole,
   'ead77db/log-segment': assertOwnStoresWhole,
   'ead77db/log-sqlite': assertOwnStoresWhole,
+  '91011f5/library-segment': assertTimerOrderWhole,
+  '91011f5/library-sqlite': assertTimerOrderWhole,
+  '91011f5/log-rocksdb': assertManagedStoresWhole,
+  '91011f5/log-segment': assertManagedStoresWhole,
+  '91011f5/log-sqlite': assertManagedStoresWhole,
 };
 
 /** The archives that every run of the tests opens: one of the first release, one of the last. */
-const quickNames = ['98b10a7/segment', 'ead77db/log-segment'];
+const quickNames = ['98b10a7/segment', '91011f5/log-segment'];
 
 test('every release has an archive, every archive a check, and the last release a quick one', () => {
   assert.deepEqual(

@@ -34,7 +34,9 @@ export function openStored(
   t: TestContext,
   directory: string,
   wallMs: number,
-  options: Pick<NodeOptions, 'machines' | 'sessionMs'> & { members: Record<string, string> },
+  options: Pick<NodeOptions, 'machines' | 'sessionMs' | 'http'> & {
+    members: Record<string, string>;
+  },
 ): Promise<KommanderNode[]> {
   const open = openerOf(t, directory, wallMs);
   return Promise.all(Object.keys(options.members).map((nodeId) => open(nodeId, options)));

@@ -18,6 +18,7 @@ export const releases: ReadonlyMap<string, number> = new Map([
   ['1145c4d', 10], // 0.7.0
   ['12e7dc8', 11], // 0.8.0
   ['ead77db', 12], // 0.9.0
+  ['91011f5', 13], // 0.10.0
 ]);
 
 const root = join(import.meta.dirname, '../../..');
