@@ -57,3 +57,16 @@ export function busyLoop(time: VirtualClock, onEnter: (loop: BusyLoop) => void):
   };
   return loop;
 }
+
+/** Repeats `pass`, which lets some time go by, until the promise has settled. */
+export async function driveUntil<Result>(
+  promise: Promise<Result>,
+  pass: () => Promise<unknown>,
+): Promise<Result> {
+  let isOver = false;
+  void Promise.allSettled([promise]).then(() => {
+    isOver = true;
+  });
+  while (!isOver) await pass();
+  return await promise;
+}

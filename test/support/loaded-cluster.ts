@@ -13,14 +13,14 @@ import {
   query,
   type StartOptions,
 } from '../../src/index.ts';
-import type { Timer } from '../../src/ports/clock.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import { openRecipes, recipeMachine } from '../../src/recipes/index.ts';
 import { type VirtualClock, virtualClock } from '../../src/testing/virtual-clock.ts';
 import { memoryNetwork } from '../../src/transport/memory.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
-import { type BusyLoop, busyLoop } from './busy-loops.ts';
+import { type BusyLoop, busyLoop, driveUntil } from './busy-loops.ts';
 import { withoutAdmission } from './earlier-version.ts';
+import { replaceGlobalTime, virtualFetch } from './virtual-fetch.ts';
 
 const ids = ['a', 'b', 'c'] as const;
 type Id = (typeof ids)[number];
@@ -85,17 +85,7 @@ export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedC
   const nodes = new Map<Id, KommanderNode>();
   const nodeOf = (id: Id): KommanderNode => must(nodes.get(id), 'the node is open');
   const on: LoadedCluster['on'] = (id, work) => loops[id].run(() => work(nodeOf(id)));
-  async function drive<Result>(
-    promise: Promise<Result>,
-    pass = () => time.run(20),
-  ): Promise<Result> {
-    let isOver = false;
-    void Promise.allSettled([promise]).then(() => {
-      isOver = true;
-    });
-    while (!isOver) await pass();
-    return await promise;
-  }
+  const drive: LoadedCluster['drive'] = (promise) => driveUntil(promise, () => time.run(20));
 
   const applied: number[] = [];
   function costOf(serials: readonly number[]): number {
@@ -182,7 +172,7 @@ export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedC
     );
     openings.push(opening.then((node) => nodes.set(nodeId, node)));
     // Loading modules and listening take no virtual time.
-    await drive(Promise.race([opening, listening.promise]), () =>
+    await driveUntil(Promise.race([opening, listening.promise]), () =>
       time.settle().then(() => reallySleep(1)),
     );
   }
@@ -225,7 +215,8 @@ export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedC
   }
   function clientSite(): Site {
     const urls = Object.values(members).map((each) => `http://${each}`);
-    const client = createClient({ urls, fetch: fetchOn(loops, on) });
+    const hosts = ids.map((id) => ({ loop: loops[id], node: nodeOf(id) }));
+    const client = createClient({ urls, fetch: virtualFetch(loops.client, hosts) });
     const service = client.service<typeof hot>('hot');
     return {
       loop: loops.client,
@@ -235,7 +226,7 @@ export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedC
       lock: () => client.lock('held').acquire(),
     };
   }
-  if (load.at === 'client') replaceGlobalTime(t, () => running);
+  if (load.at === 'client') t.after(replaceGlobalTime(() => running));
   const sites =
     load.at === 'client'
       ? Array.from({ length: load.clients ?? 1 }, clientSite)
@@ -245,54 +236,4 @@ export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedC
   applied.length = 0;
   const hotId = kind === 'command' ? nodeOf('a').partitionOf('k0', hot) : 1;
   return { load, time, sites, hotId, applied, forwarded, disk, on, drive };
-}
-
-/** Hands the client's requests to the nodes, without sockets. */
-function fetchOn(loops: Record<Id | 'client', BusyLoop>, on: LoadedCluster['on']): typeof fetch {
-  return (url, init) =>
-    new Promise((resolve, reject) => {
-      const id = must(ids[Number(new URL(url as string).port) - 1], 'the URL is that of a node');
-      const signal = must(init?.signal ?? undefined, 'the client can abort its requests');
-      const back = (work: () => void): void =>
-        void loops[id].after(0, () => loops.client.defer(() => signal.aborted || work()));
-      let stream: ReadableStreamDefaultController;
-      const body = new ReadableStream({
-        start(controller) {
-          stream = controller;
-        },
-      });
-      signal.addEventListener('abort', () => {
-        reject(signal.reason as Error);
-        stream.error(signal.reason);
-      });
-      on(id, async ({ http }) => {
-        const response = await must(http, 'the node has a port').fetch(new Request(url, init));
-        back(() => resolve(new Response(body, response)));
-        for await (const piece of response.body ?? []) back(() => stream.enqueue(piece));
-        back(() => stream.close());
-      }).catch(reject);
-    });
-}
-
-/** The client has no option for a clock. `t.mock` would record each of the many calls. */
-function replaceGlobalTime(t: TestContext, running: () => BusyLoop): void {
-  const replace = (owner: object, name: string, value: unknown): void => {
-    const former: unknown = Reflect.get(owner, name);
-    Reflect.set(owner, name, value);
-    t.after(() => Reflect.set(owner, name, former));
-  };
-  const reallyClear = clearTimeout;
-  let drawCount = 0;
-  replace(globalThis, 'setTimeout', (callback: () => void, ms: number) => {
-    const timer = { ...running().setTimer(Math.max(1, ms), callback), unref: (): Timer => timer };
-    return timer;
-  });
-  replace(globalThis, 'clearTimeout', (timer?: Timer | NodeJS.Timeout) =>
-    timer && 'cancel' in timer ? timer.cancel() : reallyClear(timer),
-  );
-  // With the `fetch` of Node.js in its place, the client would wait for real turns.
-  replace(globalThis, 'fetch', () => Promise.reject(new Error('there is no network')));
-  replace(performance, 'now', () => running().monotonicMs());
-  replace(Date, 'now', () => running().wallMs());
-  replace(Math, 'random', () => (++drawCount * 0.618_034) % 1);
 }
