@@ -109,6 +109,14 @@ export function withoutEffect(error: KommanderError): KommanderError {
   });
 }
 
+/** The same error for a write that may have taken effect. */
+export function withUnknownEffect(error: KommanderError): KommanderError {
+  if (error.mayHaveCommitted) return error;
+  const { code, details, cause } = error;
+  const message = `${error.message}. This write was already under way, and may have committed`;
+  return new UntypedKommanderError(message, { code, details, cause, mayHaveCommitted: true });
+}
+
 /**
  * Whether `error` is a `KommanderError`, of `code` when it is given, which also types its details.
  */

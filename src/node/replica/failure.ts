@@ -1,7 +1,12 @@
 // Ends a replica that has failed or was removed, and answers its waiting callers. A failure is
 // logged with its crash report.
 
-import { isKommanderError, KommanderError, withoutEffect } from '../../base/errors.ts';
+import {
+  isKommanderError,
+  KommanderError,
+  withoutEffect,
+  withUnknownEffect,
+} from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
 import { keepCrashReport } from './crash-reports/crash-report.ts';
 import { tryHandOverAtOnce } from './leadership/giving-up.ts';
@@ -93,7 +98,7 @@ export function failCallers(
 ): void {
   failProposals(replicas, partition, error);
   // A membership change may have taken effect.
-  partition.membership.waits.fail(error);
+  partition.membership.waits.fail(withUnknownEffect(error));
   failReads(partition, unwritten);
   wakeFeeds(partition);
   partition.leadership.waits.fail(unwritten);

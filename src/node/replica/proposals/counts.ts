@@ -1,6 +1,6 @@
 // Counts each proposal against the limits of its partition, from its submission until its answer.
 
-import type { KommanderError } from '../../../base/errors.ts';
+import { type KommanderError, withUnknownEffect } from '../../../base/errors.ts';
 import type { Partition } from '../state/partition.ts';
 import type { Admission, Proposal } from '../state/proposals.ts';
 
@@ -18,8 +18,27 @@ export function uncountProposal({ proposals }: Partition, proposal: Proposal): v
   if (proposal.serial > 0) (proposals.admission as Admission).sentCount -= proposal.size;
 }
 
-/** Ends a proposal, and gives the error to its callers on this node. */
+/**
+ * Ends a proposal, and gives the error to its callers on this node. Once a write has been forwarded
+ * or appended, its error says `mayHaveCommitted`, whatever has caused it.
+ */
 export function fail(partition: Partition, proposal: Proposal, error: KommanderError): void {
   uncountProposal(partition, proposal);
-  if (proposal.origin.kind !== 'peer') proposal.origin.wait.fail(error);
+  if (proposal.origin.kind === 'peer') return;
+  const { wait } = proposal.origin;
+  wait.fail(wait.mayTakeEffect ? withUnknownEffect(error) : error);
+}
+
+/**
+ * As `fail`, with an error that states what has become of this very write, and so may deny it: the
+ * leader has refused it, the transport has not sent it, or another entry was committed in its place.
+ */
+export function failWithOutcome(
+  partition: Partition,
+  proposal: Proposal,
+  outcome: KommanderError,
+): void {
+  if (proposal.origin.kind !== 'peer')
+    proposal.origin.wait.mayTakeEffect = outcome.mayHaveCommitted;
+  fail(partition, proposal, outcome);
 }

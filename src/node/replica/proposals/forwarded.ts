@@ -28,7 +28,7 @@ import type { Partition } from '../state/partition.ts';
 import { type PeerOrigin, Proposal } from '../state/proposals.ts';
 import { isDiskFull } from '../storage/queue.ts';
 import { scheduleTurn } from '../turns.ts';
-import { uncountProposal } from './counts.ts';
+import { failWithOutcome, uncountProposal } from './counts.ts';
 import { diskFull, outcomeUnknown, proposalDropped } from './errors.ts';
 import { answerForwarded, answerRefusal } from './forwarding.ts';
 import { awaitApplied, refuseProposal, submitProposal } from './proposals.ts';
@@ -191,7 +191,7 @@ export function handleProposeResponse(
       uncountProposal(partition, proposal);
       proposal.origin.wait.succeed(item);
     } else if (appended === undefined) {
-      refuseProposal(replicas, partition, proposal, refusalOf(replicas, partition, proposal, item));
+      failWithOutcome(partition, proposal, refusalOf(replicas, partition, proposal, item));
     } else if (firstIndex <= partition.applyState.lastApplied) {
       // The entries arrived from another leader before this response. They are applied, but their
       // results are gone.
@@ -234,8 +234,7 @@ export function failUnsent(replicas: Replicas, peer: NodeId, items: Frame['items
     if (partition === undefined) continue;
     // If the frame had several items, a part of it may have been sent anyway.
     for (const proposal of takeForwarded(partition, item.requestId))
-      refuseProposal(
-        replicas,
+      failWithOutcome(
         partition,
         proposal,
         notForwarded(peer, item.partitionId, items.length === 1),
