@@ -8,7 +8,7 @@ import { existsSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
 import { promisify } from 'node:util';
-import type { ProfileName } from '../../src/testing/simulation/plan/profiles.ts';
+import { type ProfileName, profiles } from '../../src/testing/simulation/plan/profiles.ts';
 import { simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { seedsOf, sized } from '../support/test-size.ts';
 import { keyValueProof } from './key-value-proof.ts';
@@ -25,9 +25,19 @@ async function recorded(
 ): Promise<{ digest: string; lines: string[] }> {
   const lines: string[] = [];
   const record = { write: (line: string): void => void lines.push(line) };
-  const result = await simulate(keyValueProof(seed, profile, { durationMs, record }));
+  const result = await simulate(
+    keyValueProof(seed, profile, { durationMs, record, endsWithFailover: true }),
+  );
   assert.equal(result.report, undefined);
   return { digest: result.digest ?? '', lines };
+}
+
+/** Runs the command that a failure prints, in a process of its own. */
+async function digestAlone(node: string, seed: number, profile: ProfileName): Promise<string> {
+  const command = `scripts/sim.ts --profile ${profile} --seed ${seed} --duration ${durationMs} --trace /dev/null`;
+  const args = ['--disable-warning=ExperimentalWarning', ...command.split(' ')];
+  const { stderr } = await execute(node, args, { cwd: root });
+  return /digest ([0-9a-f]{64})/.exec(stderr)?.[1] ?? assert.fail(stderr);
 }
 
 for (const profile of ['quick', 'snapshots', 'fleet'] as const) {
@@ -41,6 +51,15 @@ for (const profile of ['quick', 'snapshots', 'fleet'] as const) {
     });
   }
 }
+
+for (const profile of Object.keys(profiles) as ProfileName[])
+  test(`a seed gives the same events alone and after others (${profile})`, async () => {
+    await recorded(2, profile);
+    assert.equal(
+      (await recorded(3, profile)).digest,
+      await digestAlone(process.execPath, 3, profile),
+    );
+  });
 
 test('generated workflows repeat too, although their replay waits for ticks of Node.js', async () => {
   const run = async () => {
@@ -73,15 +92,7 @@ test('every supported version of Node.js gives the same events', async () => {
   for (const folder of ['node', 'node-22']) {
     const node = path.join(root, 'node_modules', folder, 'bin/node');
     assert.ok(existsSync(node), `${folder} is among the packages`);
-    const args = ['--disable-warning=ExperimentalWarning', 'scripts/sim.ts', '--seed', '8'];
-    const { stderr } = await execute(
-      node,
-      [...args, '--duration', `${durationMs}`, '--trace', '/dev/null'],
-      {
-        cwd: root,
-      },
-    );
-    const [, digest = ''] = /digest ([0-9a-f]{64})/.exec(stderr) ?? [];
+    const digest = await digestAlone(node, 8, 'quick');
     const { stdout: version } = await execute(node, ['--version']);
     digests.set(version.trim(), digest);
   }

@@ -23,16 +23,6 @@ import type { ProfileName } from '../../src/testing/simulation/plan/profiles.ts'
 
 export type KeyValueSimulation = SimulationOptions<KeyValueInput, KeyValueOutput, KeyValueMachine>;
 
-/** One partition gets all calls. A leader holds nothing back with a shorter election timeout. */
-const busyLeaders: Partial<KeyValueSimulation> = {
-  faults: 'shortcuts',
-  nodes: 5,
-  partitions: 1,
-  clients: 2,
-  workload: keyValueWorkload({ partitions: 1, keys: 8, readPercent: 30, largePercent: 2 }),
-  settings: { tickMs: 25, electionTicks: 10, heartbeatTicks: 1 },
-};
-
 /** The options of a run of `profile` with this seed. `over` replaces single options. */
 export function keyValueProof(
   seed: number,
@@ -45,7 +35,7 @@ export function keyValueProof(
   if (profile === 'standbys') return { ...standbysProof(seed, over), ...over };
   if (profile === 'dozens') return { ...dozensProof(seed), ...over };
   if (profile === 'everything') return { ...everythingProof(seed), ...over };
-  if (profile === 'shortcuts') return keyValueProof(seed, 'quick', { ...busyLeaders, ...over });
+  if (profile === 'shortcuts') return keyValueProof(seed, 'quick', { ...busyLeaders(), ...over });
   const random = randomStreamOf(seed, 'proof');
   // A fleet spends its steps on changes of the members rather than on clients and heartbeats.
   const isFleet = profile === 'fleet';
@@ -88,6 +78,18 @@ export function keyValueProof(
     ...(isFleet ? { settings: { tickMs: 40, electionTicks: 6, heartbeatTicks: 2 } } : {}),
     ...(machines === 'none' ? {} : { model: keyValueModel() }),
     ...over,
+  };
+}
+
+/** One partition gets all calls. A leader holds nothing back with a shorter election timeout. */
+function busyLeaders(): Partial<KeyValueSimulation> {
+  return {
+    faults: 'shortcuts',
+    nodes: 5,
+    partitions: 1,
+    clients: 2,
+    workload: keyValueWorkload({ partitions: 1, keys: 8, readPercent: 30, largePercent: 2 }),
+    settings: { tickMs: 25, electionTicks: 10, heartbeatTicks: 1 },
   };
 }
 

@@ -32,7 +32,8 @@ export const votersMin = 2;
  *
  * The result is compared with the members that were drawn here. The leader is simply asked for the
  * differences. But any other node forwards the request, which may then arrive after another change.
- * So such a node is told the role of every node.
+ * So such a node is told the role of every node. At the leader too, a request may wait in the queue
+ * until another change has ended. If changes overlap, only the nodes that it names are compared.
  */
 export function changeMembers(
   world: World,
@@ -66,13 +67,18 @@ export function changeMembers(
     { ...wanted },
   );
   const { confIndex } = raft;
+  const followsAnother =
+    world.memberChanges.busyCount > 0 || raft.pendingConfChangeIndex > raft.log.appliedIndex;
+  const requestCount = world.wantedVoters.length;
   callForChange(world, calledProcess, (node) =>
     node.changeMembership(partitionId, changes, { forward: !isLeader }).then(
       (result) => {
         if (promotes) world.coverage.learnerPromoted += 1;
         if (removesLeader) world.coverage.leaderRemoved += 1;
         if (!isLeader) world.coverage.changeForwarded += 1;
-        checkChanged(world, partitionId, { wanted, result });
+        const overlaps = followsAnother || world.wantedVoters.length > requestCount;
+        const compared = overlaps ? changes.map(({ nodeId }) => nodeId) : nodeIds;
+        checkChanged(world, partitionId, { wanted, result, compared });
         if (random.below(2) === 0)
           world.crashAndIsolate(nodesToDisturb(nodeIds, voters, wanted.voters));
       },
@@ -126,10 +132,14 @@ function nodesToDisturb(
 function checkChanged(
   world: World,
   partitionId: PartitionId,
-  { wanted, result }: { readonly wanted: Members; readonly result: Members },
+  change: {
+    readonly wanted: Members;
+    readonly result: Members;
+    readonly compared: readonly NodeId[];
+  },
 ): void {
-  const isSame = (a: readonly NodeId[], b: readonly NodeId[]): boolean => a.join() === b.join();
-  if (isSame(wanted.voters, result.voters) && isSame(wanted.learners, result.learners)) return;
+  const { wanted, result, compared } = change;
+  if (differences(compared, result, wanted).length === 0) return;
   if (isReadmitting(world)) return;
   world.violation ??= new ViolationError(
     'A change of the members that was answered has made the members that were asked for',
