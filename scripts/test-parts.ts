@@ -100,6 +100,7 @@ export const nightlyParts: readonly Part[] = [
   onNode(oldestNode, '--import=./test/support/using-declarations.ts'),
   onNode(newestNode, watchdogOption),
   program('search', 'test/raft/search/main.ts', '3'),
+  program('compare-releases', 'test/compatibility/comparison/main.ts'),
   program('accidents', 'scripts/accidents.ts'),
   program('tabs', 'test/client/tabs/main.ts'),
   program('next-app', 'test/frameworks/next-app.ts'),

@@ -67,6 +67,7 @@ jobs:
           - node-22
           - node-26
           - search
+          - compare-releases
           - accidents
           - tabs
           - next-app

@@ -2,8 +2,6 @@
 // `costMs` in the state machine or on the disk, and all other work takes no time. Node a leads.
 
 import type { TestContext } from 'node:test';
-import { setTimeout as reallySleep } from 'node:timers/promises';
-import { must } from '../../src/base/assert.ts';
 import { type Client, createClient } from '../../src/client/with-recipes.ts';
 import {
   command,
@@ -15,15 +13,14 @@ import {
 } from '../../src/index.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import { openRecipes, recipeMachine } from '../../src/recipes/index.ts';
-import { type VirtualClock, virtualClock } from '../../src/testing/virtual-clock.ts';
+import type { VirtualClock } from '../../src/testing/virtual-clock.ts';
 import { memoryNetwork } from '../../src/transport/memory.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
-import { type BusyLoop, busyLoop, driveUntil } from './busy-loops.ts';
+import type { BusyLoop } from './busy-loops.ts';
 import { withoutAdmission } from './earlier-version.ts';
-import { replaceGlobalTime, virtualFetch } from './virtual-fetch.ts';
+import { type Id, nodeIds, TimedCluster } from './timed-cluster.ts';
+import { replaceGlobalTime } from './virtual-fetch.ts';
 
-const ids = ['a', 'b', 'c'] as const;
-type Id = (typeof ids)[number];
 const diskWriteBytes = 4_000;
 
 export interface Load {
@@ -39,6 +36,8 @@ export interface Load {
   readonly slow?: Id;
   /** Commands cost their time on the disk. */
   readonly isOnDisk?: boolean;
+  /** Raw writes go to so many partitions in turn. */
+  readonly partitions?: number;
   readonly roundTripMs?: number;
   /** This node says that it runs a release without admission control. */
   readonly earlier?: Id;
@@ -61,6 +60,7 @@ interface Site {
 export interface LoadedCluster {
   readonly load: Load;
   readonly time: VirtualClock;
+  readonly loops: Record<Id, BusyLoop>;
   readonly sites: readonly Site[];
   readonly hotId: number;
   /** The serial numbers of the writes that node c has applied. */
@@ -75,22 +75,17 @@ export interface LoadedCluster {
 
 export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedCluster> {
   const { kind, callMs = 0, roundTripMs = 1, isOnDisk = kind === 'disk' || kind === 'map' } = load;
-  const [time, network, disk] = [virtualClock(), memoryNetwork(), { syncMs: 0, a: 0, b: 0, c: 0 }];
-  const newLoop = (): BusyLoop =>
-    busyLoop(time, (loop) => {
-      running = loop;
-    });
-  const loops = { a: newLoop(), b: newLoop(), c: newLoop(), client: newLoop() };
-  let running = loops.a;
-  const nodes = new Map<Id, KommanderNode>();
-  const nodeOf = (id: Id): KommanderNode => must(nodes.get(id), 'the node is open');
-  const on: LoadedCluster['on'] = (id, work) => loops[id].run(() => work(nodeOf(id)));
-  const drive: LoadedCluster['drive'] = (promise) => driveUntil(promise, () => time.run(20));
+  const { partitions = 1 } = load;
+  const cluster = new TimedCluster();
+  const { time, loops, on, drive } = cluster;
+  const disk = { syncMs: 1, a: 0, b: 0, c: 0 };
 
   const applied: number[] = [];
   function costOf(serials: readonly number[]): number {
-    if (running === loops.c) for (const serial of serials) applied.push(serial);
-    return serials.length * load.costMs * (load.slow && running === loops[load.slow] ? 2 : 1);
+    if (cluster.running === loops.c) for (const serial of serials) applied.push(serial);
+    return (
+      serials.length * load.costMs * (load.slow && cluster.running === loops[load.slow] ? 2 : 1)
+    );
   }
   type Input = { readonly key: string; readonly serial: number };
   const validate = (value: unknown) => ({ value: value as Input });
@@ -103,7 +98,7 @@ export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedC
     commands: {
       put: command(how, (map: Map<string, number>, { key, serial }: Input) => {
         const ms = costOf([serial]);
-        if (!isOnDisk) running.spend(ms);
+        if (!isOnDisk) cluster.running.spend(ms);
         map.set(key, serial);
       }),
     },
@@ -112,54 +107,31 @@ export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedC
   const stateMachine = (): StateMachine => ({
     apply(entries) {
       const ms = costOf(entries.map(({ data }) => Number(Buffer.from(data).toString())));
-      if (kind === 'raw') running.spend(ms);
-      return kind === 'async' ? running.wait(callMs + ms) : undefined;
+      if (kind === 'raw') cluster.running.spend(ms);
+      return kind === 'async' ? cluster.running.wait(callMs + ms) : undefined;
     },
     query: () => new Uint8Array(1),
   });
 
-  const members = { a: '127.0.0.1:1', b: '127.0.0.1:2', c: '127.0.0.1:3' };
+  const network = memoryNetwork();
   const forwarded = { count: 0 };
-  let isClosed = false;
-  const openings: Promise<unknown>[] = [];
-  for (const [seed, nodeId] of ids.entries()) {
-    const [clock, plain, wal] = [loops[nodeId], network.transport(), memoryWal()];
+  await cluster.open((nodeId) => {
+    const plain = network.transport();
     const transport = nodeId === load.earlier ? withoutAdmission(plain) : plain;
-    const byteMs = (load.costMs / diskWriteBytes) * (nodeId === load.slow ? 2 : 1);
-    const listening = Promise.withResolvers<void>();
-    const opening = clock.run(() =>
-      openNode({
-        nodeId,
-        members,
-        listen: members[nodeId],
-        clock,
-        seed,
-        partitions: 1,
-        logger() {},
-        transport: {
-          ...transport,
-          open: (context) => transport.open(context).finally(listening.resolve),
-          send(peer, lane, frame, onSent) {
-            forwarded.count += frame.items.filter((item) => item.kind === 'propose').length;
-            const copy = { ...frame, items: [...frame.items] };
-            clock.after(
-              roundTripMs / 2,
-              () => isClosed || transport.send(peer, lane, copy, onSent),
-            );
-            return true;
-          },
+    const byteMs = isOnDisk ? (load.costMs / diskWriteBytes) * (nodeId === load.slow ? 2 : 1) : 0;
+    return {
+      library: { openNode, memoryWal },
+      transport: {
+        ...transport,
+        send(peer, lane, frame, onSent) {
+          forwarded.count += frame.items.filter((item) => item.kind === 'propose').length;
+          return transport.send(peer, lane, frame, onSent);
         },
-        wal: {
-          ...wal,
-          durable: true,
-          async write(batch) {
-            const entries = isOnDisk ? batch.writes.flatMap((each) => each.entries) : [];
-            const bytes = entries.reduce((sum, { start, end }) => sum + end - start, 0);
-            if (batch.sync && disk.syncMs > 0)
-              await clock.wait(disk.syncMs + disk[nodeId] + bytes * byteMs);
-            return await wal.write(batch);
-          },
-        },
+      },
+      roundTripMs,
+      syncMsOf: (bytes) => disk.syncMs + disk[nodeId] + bytes * byteMs,
+      options: {
+        partitions,
         ...(kind !== 'command' && { stateMachine }),
         ...(load.at === 'client' && { http: { listen: '127.0.0.1:0', insecure: true } }),
         ...load.options,
@@ -168,30 +140,16 @@ export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedC
           ...(kind === 'command' && { hot }),
           ...load.options?.machines,
         },
-      }),
-    );
-    openings.push(opening.then((node) => nodes.set(nodeId, node)));
-    // Loading modules and listening take no virtual time.
-    await driveUntil(Promise.race([opening, listening.promise]), () =>
-      time.settle().then(() => reallySleep(1)),
-    );
-  }
-  await drive(Promise.all(openings));
-  t.after(async () => {
-    isClosed = true;
-    await drive(Promise.all(ids.map((id) => on(id, (node) => node.close()))));
+      },
+    };
   });
-  disk.syncMs = 1;
-  await drive(on('a', (node) => node.waitForReady({ timeoutMs: 60_000 })));
-  await time.run(2_000);
-  for (const { partitionId } of nodeOf('a').status().partitions)
-    await drive(on('a', (node) => node.transferLeadership(partitionId, 'a')));
+  t.after(() => cluster.close());
 
   const limits = load.timeoutMs === undefined ? {} : { timeoutMs: load.timeoutMs };
   const padding = isOnDisk && { padding: ' '.repeat(diskWriteBytes) };
   const inputOf = (serial: number): Input => ({ key: `k${serial % 1_000}`, serial, ...padding });
   function nodeSite(id: Id): Site {
-    const [node, loop] = [nodeOf(id), loops[id]];
+    const [node, loop] = [cluster.node(id), loops[id]];
     const recipes = openRecipes(node, { clock: loop });
     const service = kind === 'command' ? node.service(hot) : undefined;
     function ownLimits(): object {
@@ -207,16 +165,14 @@ export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedC
         const data = `${serial}`.padEnd(isOnDisk ? diskWriteBytes : 0);
         return kind === 'map'
           ? recipes.map('map').set('key', data)
-          : node.replicate(1, 'put', data, options);
+          : node.replicate(1 + (serial % partitions), 'put', data, options);
       },
       read: () => service?.get(inputOf(0)) ?? node.query(1, new Uint8Array(1)),
       lock: () => recipes.lock('held').acquire(),
     };
   }
   function clientSite(): Site {
-    const urls = Object.values(members).map((each) => `http://${each}`);
-    const hosts = ids.map((id) => ({ loop: loops[id], node: nodeOf(id) }));
-    const client = createClient({ urls, fetch: virtualFetch(loops.client, hosts) });
+    const client = createClient(cluster.clientOptions());
     const service = client.service<typeof hot>('hot');
     return {
       loop: loops.client,
@@ -226,14 +182,14 @@ export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedC
       lock: () => client.lock('held').acquire(),
     };
   }
-  if (load.at === 'client') t.after(replaceGlobalTime(() => running));
+  if (load.at === 'client') t.after(replaceGlobalTime(() => cluster.running));
   const sites =
     load.at === 'client'
       ? Array.from({ length: load.clients ?? 1 }, clientSite)
-      : (load.at === 'all' ? ids : [load.at]).map(nodeSite);
+      : (load.at === 'all' ? nodeIds : [load.at]).map(nodeSite);
   for (const { loop, write, read } of sites) await drive(loop.run(() => write(0).then(read)));
   await time.run(1_000);
   applied.length = 0;
-  const hotId = kind === 'command' ? nodeOf('a').partitionOf('k0', hot) : 1;
-  return { load, time, sites, hotId, applied, forwarded, disk, on, drive };
+  const hotId = kind === 'command' ? cluster.node('a').partitionOf('k0', hot) : 1;
+  return { load, time, loops, sites, hotId, applied, forwarded, disk, on, drive };
 }
