@@ -5,7 +5,7 @@
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { atLeastText, expectedText, type OptionRow } from '../src/base/option-table.ts';
-import { clientOptionTable } from '../src/client/core/full-options.ts';
+import { clientOptionTable } from '../src/client/core/arguments.ts';
 import { dnsOptionTable } from '../src/discovery/dns/options.ts';
 import { multicastOptionTable } from '../src/discovery/multicast/options.ts';
 import {

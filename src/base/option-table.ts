@@ -113,22 +113,6 @@ export function settingsOf<Settings>(
   options: object,
   scope: OptionScope = {},
 ): Settings {
-  return independentSettingsOf(table, options, scope, (name, row, settings) => {
-    if (!('min' in row) || row.atLeast === undefined) return;
-    const { option, times = 1 } = row.atLeast;
-    const [value, min] = [settings[name], times * Number(settings[option])];
-    if (typeof value === 'number' && value < min)
-      throw refusal(name, scope, `is ${value}; expected ${atLeastText(row)}, which is ${min}`);
-  });
-}
-
-/** As `settingsOf` for a table without `atLeast`, whose code a web page then need not load. */
-export function independentSettingsOf<Settings>(
-  table: OptionTable<Settings>,
-  options: object,
-  scope: OptionScope = {},
-  checkRow?: (name: string, row: OptionRow, settings: Record<string, unknown>) => void,
-): Settings {
   const rows = table as Readonly<Record<string, OptionRow>>;
   for (const name of Object.keys(options)) rowOf(rows, name, scope);
   const settings: Record<string, unknown> = {};
@@ -137,8 +121,13 @@ export function independentSettingsOf<Settings>(
     if (value === undefined || (value === null && row.allowsNull))
       value = row.byDefault ?? row.deriveDefault?.(settings as never, options as never);
     if (value !== undefined || row.isRequired) checkValue(name, row, value, scope);
+    if ('min' in row && row.atLeast !== undefined) {
+      const { option, times = 1 } = row.atLeast;
+      const min = times * Number(settings[option]);
+      if (typeof value === 'number' && value < min)
+        throw refusal(name, scope, `is ${value}; expected ${atLeastText(row)}, which is ${min}`);
+    }
     settings[name] = value;
-    checkRow?.(name, row, settings);
   }
   return settings as Settings;
 }

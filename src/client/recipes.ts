@@ -15,11 +15,10 @@ import {
 } from '../recipes/watching/lists.ts';
 import type { CallOptions, Client } from './api.ts';
 import { whenAdmitted } from './core/admission.ts';
-import { aText, callRules, checkOptions, getRules } from './core/arguments.ts';
+import { aText, callRules, checkOptions, getRules, writeRules } from './core/arguments.ts';
 import type { Request } from './core/attempts.ts';
 import { callServers } from './core/call-attempts.ts';
 import { tokenThrew } from './core/credentials.ts';
-import { writeRules } from './core/full-options.ts';
 import { recipesKey } from './core/key-leaders.ts';
 import { stopwatch, webClock } from './core/runtime.ts';
 import { inSession, type Writer } from './core/sessions.ts';

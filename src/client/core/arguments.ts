@@ -3,6 +3,7 @@
 
 import { invalidArgument, invalidOption } from '../../base/errors.ts';
 import {
+  aFlag,
   aFunction,
   checkGiven,
   type OptionRow,
@@ -11,11 +12,17 @@ import {
   timerMsMax,
   type WithDefaults,
 } from '../../base/option-table.ts';
-import type { CallOptions, ClientOptions, GetOptions, TransactionOptions } from '../api.ts';
+import type {
+  CallOptions,
+  ClientOptions,
+  GetOptions,
+  TransactionOptions,
+  WriteOptions,
+} from '../api.ts';
 import { consistencies } from '../protocol/batch.ts';
 import { tab } from './runtime.ts';
 
-export type ClientSettings = WithDefaults<ClientOptions, 'token' | 'fetch' | 'owner'>;
+type ClientSettings = WithDefaults<ClientOptions, 'token' | 'fetch' | 'owner'>;
 export type SharedSettings = Omit<ClientSettings, 'owner' | 'batch'>;
 
 const aDuration = { min: 1, max: timerMsMax };
@@ -33,6 +40,15 @@ export const sharedOptionTable: OptionTable<SharedSettings> = {
   // A server gives up after five seconds, and says why.
   attemptMs: { ...aDuration, byDefault: 6_000 },
   fetch: aFunction,
+};
+
+export const clientOptionTable: OptionTable<ClientSettings> = {
+  ...sharedOptionTable,
+  owner: {
+    expected: '1 to 256 characters',
+    accepts: (value) => typeof value === 'string' && /^.{1,256}$/s.test(value),
+  },
+  batch: { ...aFlag, deriveDefault: ({ fetch }) => fetch === undefined },
 };
 
 export const callRules: OptionTable<CallOptions> = {
@@ -53,6 +69,11 @@ export const transactionRules: OptionTable<TransactionOptions> = {
     accepts: (value) => typeof value === 'string' && /^[ -~]{1,255}$/.test(value),
     isSecret: true,
   },
+};
+
+export const writeRules: OptionTable<WriteOptions> = {
+  ...transactionRules,
+  ifIndex: { min: 0, max: Number.MAX_SAFE_INTEGER - 1 },
 };
 
 /** @throws INVALID_OPTION, INVALID_ARGUMENT */

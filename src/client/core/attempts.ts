@@ -21,7 +21,7 @@ import {
 } from '../protocol/answers.ts';
 import type { Part } from '../protocol/batch.ts';
 import type { Admission, Limits } from './admission.ts';
-import { type Batcher, joinBatch } from './batching.ts';
+import type { Batcher, joinBatch } from './batching.ts';
 import type { RenewToken } from './credentials.ts';
 import { explainedFailure } from './hidden-answers.ts';
 import { type Reply, send, timeoutHeaders } from './request-transport.ts';
@@ -34,8 +34,8 @@ export interface Caller extends Batcher, Pick<ClientOptions, 'token'> {
   readonly timeoutMs: number;
   /** Counts the client's calls that are under way, and holds those that must wait to begin. */
   readonly admission: Admission;
-  /** A client that only calls services has `makeSimpleAttempt`, and so needs less code. */
-  readonly makeAttempt: typeof makeAttempt;
+  /** Absent in a client that makes no batches. */
+  readonly joinBatch: typeof joinBatch | undefined;
   /**
    * Asks the application for another token after a refusal. Present if the option `token` is a
    * function. A call may work with a copy of the `Caller` in which `token` is that function's
@@ -154,38 +154,21 @@ export function makeAttempt<Result>(
   const request = requestOf(call, attempt);
   if (
     !request.operation ||
-    !caller.gathering ||
+    !caller.joinBatch ||
     !takesBatches(server) ||
     shouldSkipBatch(call, server)
   )
     return void attemptUnbatched(call, attempt, undefined).then(onOutcome);
   const operation = request.operation(retryAgeMs(call, attempt));
   const part = { operation, credentials, limitMs: limitMsOf(call), signal };
-  attempt.hangUp = joinBatch(caller, server, part, (batchResult) => {
+  attempt.hangUp = caller.joinBatch(caller, server, part, (batchResult) => {
     if (batchResult === undefined || batchResult instanceof KommanderError)
-      void attemptUnbatched(call, attempt, failureInBatch(attempt, batchResult)).then(onOutcome);
+      void attemptUnbatched(call, attempt, batchResult).then(onOutcome);
     else if ('tooLarge' in batchResult) {
       attempt.hasRun = true;
       void attemptUnbatched(call, attempt, undefined).then(onOutcome);
     } else onOutcome(request.takeOutcome?.(batchResult) ?? unexpectedAnswerError(server.url, 200));
   });
-}
-
-/** As `makeAttempt`, without batches and without `plainPath`. */
-export const makeSimpleAttempt: typeof makeAttempt = (call, attempt, onOutcome) => {
-  void sendToPath(call, attempt).then(onOutcome);
-};
-
-/** @returns undefined if the attempt may work in a request of its own */
-function failureInBatch(
-  attempt: ServerAttempt,
-  error?: KommanderError,
-): KommanderError | undefined {
-  if (error === undefined || isUnknownOperation(error)) return undefined;
-  if (!lacksBriefQueries(error))
-    return isUnknownRoute(error) ? upgradeNeededError(attempt.server.url, error) : error;
-  attempt.isBrief = false;
-  return undefined;
 }
 
 /**
@@ -210,34 +193,26 @@ async function attemptUnbatched<Result>(
   failure: KommanderError | undefined,
 ): Promise<Result | KommanderError> {
   const { request } = call;
-  const explained = (outcome: Result | KommanderError): Result | KommanderError =>
-    isKommanderError(outcome) && isUnknownParameter(outcome)
-      ? upgradeNeededError(attempt.server.url, outcome)
+  const { server } = attempt;
+  let outcome: Result | KommanderError | undefined =
+    failure && isOfEarlierRelease(failure) ? upgradeNeededError(server.url, failure) : failure;
+  if (request.path === undefined)
+    return outcome === undefined || isUnknownOperation(outcome)
+      ? upgradeNeededError(server.url)
       : outcome;
-  const outcome = explained(failure ?? (await sendToPath(call, attempt)));
+  if (isUnknownOperation(outcome)) outcome = undefined;
+  const path = request.path(retryAgeMs(call, attempt));
+  outcome ??= await sendOwnRequest(call, attempt, path, request.headers?.());
+  // An earlier release rejects the short time limit (`isBrief`), so resend the query without it.
+  if (isKommanderError(outcome, 'INVALID_ARGUMENT') && outcome.details.argument === 'isBrief') {
+    attempt.isBrief = false;
+    outcome = await sendOwnRequest(call, attempt, path, request.headers?.());
+  }
   const isOnlyAttempt = call.open.length === 1;
   if (!request.plainPath || !needsPlainPath(outcome) || (call.isWrite && !isOnlyAttempt))
     return outcome;
   attempt.isUnsafe = call.isWrite;
-  return explained(await sendOwnRequest(call, attempt, request.plainPath()));
-}
-
-async function sendToPath<Result>(
-  call: Attempts<Result>,
-  attempt: ServerAttempt,
-): Promise<Result | KommanderError> {
-  const { request } = call;
-  if (request.path === undefined) return upgradeNeededError(attempt.server.url);
-  const path = request.path(retryAgeMs(call, attempt));
-  const outcome = await sendOwnRequest(call, attempt, path, request.headers?.());
-  if (!lacksBriefQueries(outcome)) return outcome;
-  attempt.isBrief = false;
-  return await sendOwnRequest(call, attempt, path, request.headers?.());
-}
-
-/** An earlier release rejects the short time limit of a query, which is then sent without it. */
-function lacksBriefQueries(outcome: unknown): boolean {
-  return isKommanderError(outcome, 'INVALID_ARGUMENT') && outcome.details.argument === 'isBrief';
+  return await sendOwnRequest(call, attempt, request.plainPath());
 }
 
 /**
@@ -324,7 +299,7 @@ async function sendOwnRequest<Result>(
     if (reply.ok)
       return (await request.take?.(reply, server)) ?? unexpectedAnswerError(url, reply.status);
     const error = errorIn(url, reply.status, await reply.text());
-    return isUnknownRoute(error) || request.isUnknown?.(error)
+    return isOfEarlierRelease(error) || request.isUnknown?.(error)
       ? upgradeNeededError(url, error)
       : error;
   } catch (thrown) {
@@ -355,14 +330,16 @@ function isUnknownOperation(outcome: unknown): boolean {
   return isKommanderError(outcome, 'INVALID_ARGUMENT') && outcome.details.argument === 'op';
 }
 
-/** Whether the server lacks a route because it runs an earlier release. */
-function isUnknownRoute({ code, details: { path, reason } }: KommanderError): boolean {
-  const isNewer = /^\/v1\/(?:watch|recipes|leases|services$)/.test(String(path));
-  return code === 'ROUTE_NOT_FOUND' && reason === undefined && isNewer;
-}
-
-/** The client has validated the values, so a server that rejects one does not know its name. */
-function isUnknownParameter({ code, details: { argument } }: KommanderError): boolean {
+/**
+ * Whether an error shows that the server runs an earlier release. The client has validated the
+ * values, so a server that rejects one of these parameters does not know it.
+ */
+function isOfEarlierRelease({
+  code,
+  details: { argument, path, reason },
+}: KommanderError): boolean {
+  if (code === 'ROUTE_NOT_FOUND')
+    return reason === undefined && /^\/v1\/(?:watch|recipes|leases|services$)/.test(String(path));
   const newerParameters: readonly unknown[] = [
     'idempotency-age-ms',
     'consistency',

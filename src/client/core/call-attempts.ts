@@ -26,7 +26,13 @@ import {
 import { aborted, isVerdict } from '../protocol/answers.ts';
 import { nodeFaultCodes } from '../protocol/node-faults.ts';
 import type { Limits } from './admission.ts';
-import { type Attempts, type Caller, type Request, ServerAttempt } from './attempts.ts';
+import {
+  type Attempts,
+  type Caller,
+  makeAttempt,
+  type Request,
+  ServerAttempt,
+} from './attempts.ts';
 import { isSameCaller, type RenewToken, tokenOf, withToken } from './credentials.ts';
 import { alarm, jittered, pause, stopwatch } from './runtime.ts';
 import { callDuplicatesMax, isAsking, mayDuplicate, noteDuration } from './same-url.ts';
@@ -290,7 +296,7 @@ function begin<Result>(
 /** Makes the attempt, and again with each new token that a refusal brings. */
 function runAttempt<Result>(call: ClientCall<Result>, attempt: ServerAttempt): void {
   const { token, caller } = call;
-  caller.makeAttempt(call, attempt, (outcome) => {
+  makeAttempt(call, attempt, (outcome) => {
     const { renewToken } = caller;
     if (!renewToken || !attempt.isRunning || !isKommanderError(outcome, 'NOT_AUTHENTICATED'))
       return endAttempt(call, attempt, outcome);

@@ -3,10 +3,15 @@
 import { settingsOf } from '../../base/option-table.ts';
 import type { ClientOptions } from '../api.ts';
 import { newAdmission } from './admission.ts';
-import { checkedUrls, checkOptions, isPath, type SharedSettings } from './arguments.ts';
-import { makeAttempt, makeSimpleAttempt } from './attempts.ts';
+import {
+  checkedUrls,
+  checkOptions,
+  clientOptionTable,
+  isPath,
+  type SharedSettings,
+} from './arguments.ts';
+import { joinBatch } from './batching.ts';
 import { renewalOf } from './credentials.ts';
-import { clientOptionTable } from './full-options.ts';
 import { KeyLeaders } from './key-leaders.ts';
 import { serverAt } from './servers.ts';
 import type { Writer } from './sessions.ts';
@@ -24,7 +29,7 @@ export function plainWriter({ urls, ...settings }: SharedSettings): Writer {
     renewToken: renewalOf(settings),
     servers: { all: checked.map(serverAt), keyLeaders: undefined, lacksPage: checked.some(isPath) },
     gathering: undefined,
-    makeAttempt: makeSimpleAttempt,
+    joinBatch: undefined,
     admission: newAdmission(),
     idleSessions: [],
   };
@@ -36,5 +41,5 @@ export function newWriter(options: ClientOptions): Writer {
   const { batch, owner: _, ...settings } = settingsOf(clientOptionTable, options);
   const plain = plainWriter(settings);
   const servers = { ...plain.servers, keyLeaders: new KeyLeaders() };
-  return { ...plain, servers, makeAttempt, gathering: batch ? new Map() : undefined };
+  return batch ? { ...plain, servers, gathering: new Map(), joinBatch } : { ...plain, servers };
 }

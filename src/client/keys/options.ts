@@ -9,8 +9,7 @@ import type {
   PutOptions,
   WatchOptions,
 } from '../api.ts';
-import { aText, callRules, getRules } from '../core/arguments.ts';
-import { writeRules } from '../core/full-options.ts';
+import { aText, callRules, getRules, writeRules } from '../core/arguments.ts';
 import { aLeaseId, keyTtls, leaseTtls } from '../protocol/lifetimes.ts';
 
 const boundRules = { prefix: aText, from: aText, before: aText };

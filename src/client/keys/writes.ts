@@ -3,9 +3,8 @@
 import { invalidOption } from '../../base/errors.ts';
 import type { Imported, ImportOptions, ImportSource, PutOptions, Written } from '../api.ts';
 import { whenAdmitted } from '../core/admission.ts';
-import { checkedValue, checkKey, checkOptions } from '../core/arguments.ts';
+import { checkedValue, checkKey, checkOptions, writeRules } from '../core/arguments.ts';
 import { callServers } from '../core/call-attempts.ts';
-import { writeRules } from '../core/full-options.ts';
 import { requestOf, Write, type Writer } from '../core/sessions.ts';
 import { type Importer, importKeys } from '../protocol/key-import.ts';
 import { keyLines } from '../protocol/key-lines.ts';
