@@ -1,15 +1,15 @@
-// Stops the one run of a schema early, without touching its input. Until then, the run is like any
-// other. Valibot and ArkType have a switch that ends a run at its next issue. Zod and asynchronous
-// Valibot go on regardless, so each of their parts asks before it checks a value.
+// Stops the one run of a schema once its budget is spent. Until then, the run is like any other.
+// Valibot has a switch that ends a run at its next issue. The other libraries and asynchronous
+// Valibot are broken off by an exception, and the input is then refused as a whole.
 
 import { isSchema, type Schema } from '../../services/commands/schema.ts';
 
 export interface SchemaRun {
-  /** Once true, it stays so. */
-  readonly mustStop: () => boolean;
+  /** Once true, it stays so. @param issueCount the issues so far, where they are counted */
+  readonly mustStop: (issueCount?: number) => boolean;
   /** Values were left unchecked, so an output must not be used. */
   isBrokenOff?: true;
-  /** The issues so far, which Zod 3 does not return after that. */
+  /** The issues so far, which Zod 3 and ArkType do not return after that. */
   issues?: readonly { readonly expected?: unknown }[] | undefined;
   /** Ends a run of asynchronous Valibot. */
   fail?: (error: unknown) => Promise<never>;
@@ -40,12 +40,9 @@ const links =
   );
 /** A lazy schema may make new parts without end. */
 const partsMax = 1_024;
-/** ArkType's issues are final, and in version 2 each costs more than the one before. */
-const arkIssuesMax = 100;
+const forgivingTypes = /^(union|variant|lazy|date|bigint)$/;
 const stop = new RangeError('the validation was stopped');
-let starting:
-  | { readonly root: unknown; readonly run: SchemaRun; readonly endsAtIssue: boolean }
-  | undefined;
+let starting: { readonly root: unknown; readonly run: SchemaRun } | undefined;
 
 /** @param validate runs the schema */
 export function runStoppably<Result>(
@@ -55,7 +52,7 @@ export function runStoppably<Result>(
 ): Result {
   const root = schema as unknown as Part;
   const vendor = schema?.['~standard'].vendor;
-  if (vendor === 'arktype') return runArkType(root, validate);
+  if (vendor === 'arktype') return runArkType(root, run, validate);
   if (vendor !== 'zod' && vendor !== 'valibot') return validate();
   const parts = partsOf(root);
   for (const part of parts) {
@@ -63,11 +60,7 @@ export function runStoppably<Result>(
     else if (part._def) wrap(part, '_parse', stepOfZod3);
     else if (part === root || part.async) wrap(part, '~run', stepOfValibot);
   }
-  starting = {
-    root,
-    run,
-    endsAtIssue: vendor === 'valibot' && parts.length < partsMax && !parts.some(mayForgive),
-  };
+  starting = { root, run };
   try {
     return validate();
   } finally {
@@ -75,9 +68,9 @@ export function runStoppably<Result>(
   }
 }
 
-/** Whether an input may be accepted in spite of an issue in this part of Valibot. */
-function mayForgive(part: Part): boolean {
-  return 'fallback' in part || /^(union|variant|lazy|date|bigint)$/.test(String(part.type));
+/** Whether this part of Valibot may make its output from issues, and so needs all of them. */
+function mayReadIssues(part: Part, position: number): boolean {
+  return typeof part.fallback === 'function' || part.type === 'lazy' || position === partsMax - 1;
 }
 
 function partsOf(root: Part): Part[] {
@@ -152,7 +145,12 @@ function stepOfValibot(this: Part, check: Check, dataset: unknown, config: Conte
   }
   if (!starting || starting.root !== this || runKey in config)
     return check.call(this, dataset, config);
-  const { run, endsAtIssue } = starting;
+  const { run } = starting;
+  const parts = partsOf(this);
+  const needsAllIssues = parts.some(mayReadIssues);
+  // A valid input has issues too if it has dates as strings, or fails one option of a union.
+  const isCounted = !parts.some((it) => 'fallback' in it || forgivingTypes.test(String(it.type)));
+  let issueCount = 0;
   const failure = Promise.withResolvers();
   // A list that is broken off drops the promises of its items, so they must never reject.
   run.fail = (error) => new Promise(() => failure.reject(error));
@@ -160,14 +158,16 @@ function stepOfValibot(this: Part, check: Check, dataset: unknown, config: Conte
     ...config,
     [runKey]: run,
     get abortEarly() {
-      return endsAtIssue || run.mustStop() || config.abortEarly;
+      if (!run.mustStop(isCounted ? ++issueCount : 0)) return config.abortEarly;
+      if (needsAllIssues) run.isBrokenOff = true;
+      return true;
     },
   });
   return this.async ? Promise.race([result, failure.promise]) : result;
 }
 
-/** The switch is a getter of ArkType's context, which only a predicate gets to see. */
-function runArkType<Result>(root: Part, validate: () => Result): Result {
+/** ArkType's lists read the getter `failFast` of a context that only a predicate gets to see. */
+function runArkType<Result>(root: Part, run: SchemaRun, validate: () => Result): Result {
   // ArkType keeps every type for good, so each schema makes this one only once.
   if (!root[runKey])
     root.$?.type('unknown').narrow((_: unknown, value: unknown) =>
@@ -178,10 +178,10 @@ function runArkType<Result>(root: Part, validate: () => Result): Result {
   const original = owner && Object.getOwnPropertyDescriptor(owner, 'failFast');
   if (!owner || !original?.get) return validate();
   function get(this: Fields): boolean {
-    return (
-      original?.get?.call(this) === true ||
-      Number(this.errN ?? this.currentErrorCount) > arkIssuesMax
-    );
+    if (!run.isBrokenOff && run.mustStop(Number(this.errN ?? this.currentErrorCount)))
+      run.issues = (this.errors as Context).issues;
+    if (run.issues) breakOffIfDue(run);
+    return original?.get?.call(this) === true;
   }
   Reflect.defineProperty(owner, 'failFast', { get });
   try {

@@ -1,7 +1,8 @@
 // Bounds the memory that schemas take for the inputs of callers. A schema makes an issue of each
 // missing field of each item, so three bytes of input can become many kilobytes. Standard Schema
 // cannot be told to stop early, and a limit of items would refuse valid inputs. So the run on a
-// wide input ends once the heap has grown by too much (`schema-stops.ts`).
+// wide input ends once the heap has grown by too much, or it has too many issues
+// (`schema-stops.ts`).
 
 import { KommanderError } from '../../base/errors.ts';
 import { isThenable } from '../../base/thenables.ts';
@@ -21,6 +22,8 @@ const heapBytes = ownHeapLimit();
 /** So few values cannot fill the heap, even if each has a hundred issues. */
 export const wideValuesMin: number = heapBytes / 262_144;
 const stepsPerCheck = 64;
+/** A large heap has room for seconds of issues; in ArkType 2 each costs more than the one before. */
+export const issuesMax = 10_000;
 
 /** One request may have many narrow inputs, whose asynchronous schemas all run at once. */
 let turn: { valueCount: number; isSpent: (() => boolean) | undefined } | undefined;
@@ -68,7 +71,8 @@ function parsedWatched(operation: Operation, input: unknown): Parsed | Promise<P
   const isSpent = newBudget(schema && Reflect.get(schema, 'async') === true ? 1 / 3 : undefined);
   let [stepCount, isStopped] = [0, false];
   const run: SchemaRun = {
-    mustStop() {
+    mustStop(issueCount = 0) {
+      isStopped ||= issueCount > issuesMax;
       isStopped ||= ++stepCount % stepsPerCheck === 0 && isSpent();
       return isStopped;
     },

@@ -12,7 +12,12 @@ import { z as z3 } from 'zod/v3';
 import type { Schema } from '../../../src/base/operation-types.ts';
 import { seededRandom } from '../../../src/base/random.ts';
 import { packValue } from '../../../src/client/protocol/values.ts';
-import { wideValuesMin } from '../../../src/http/services/validation-budget.ts';
+import { runStoppably, type SchemaRun } from '../../../src/http/services/schema-stops.ts';
+import {
+  issuesMax,
+  parsedWithinBudget,
+  wideValuesMin,
+} from '../../../src/http/services/validation-budget.ts';
 import { command, defineMachine, openNode, query } from '../../../src/index.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 import { seedsOf } from '../../support/test-size.ts';
@@ -156,4 +161,34 @@ test('long and short lists give the same values, with as many conversions for ea
         await t.test(`${name}, ${routeName}, seed ${seed}`, () => compare(name, route));
     await t.test('dates in plain JSON', () => compare('dated', plain, { at: new Date(0) }));
   }
+});
+
+const [numbers, numbers2] = [type('number[]'), type2('number[]')];
+/** Each of these gives the number of wrong items. */
+const counting: Record<string, Schema> = {
+  arktype: type('unknown[]').pipe((list) => numbers(list).length),
+  arktype2: type2('unknown[]').pipe((list) => numbers2(list).length),
+  valibot: v.pipe(
+    v.unknown(),
+    v.fallback(v.array(v.number()), (dataset) => [dataset?.issues?.length ?? 0]),
+    v.transform(([count]) => count),
+  ),
+};
+
+for (const [name, input] of Object.entries(counting))
+  test(`a schema of ${name} that reads issues gets all of them, or is broken off`, async () => {
+    const list = Array.from({ length: wideValuesMin + 300 }, (_, at) => (at < 300 ? 'wrong' : at));
+    const parsed = await parsedWithinBudget({ options: { input } } as never, list);
+    assert.equal(parsed.value, 300);
+    const run: SchemaRun = { mustStop: () => true };
+    await Promise.allSettled([
+      (async () => runStoppably(input, run, () => input['~standard'].validate(list)))(),
+    ]);
+    assert.equal(run.isBrokenOff, true);
+  });
+
+test('an input with too many issues of ArkType is refused as a whole', () => {
+  const list = Array(Math.ceil(wideValuesMin) + issuesMax).fill('wrong');
+  const operation = { options: { input: counting.arktype2 } } as never;
+  assert.throws(() => parsedWithinBudget(operation, list), { code: 'INVALID_ARGUMENT' });
 });
