@@ -326,3 +326,40 @@ for (const kind of Object.keys(states)) {
     assert.deepEqual(world.rung.a, [0, 1, 2]);
   });
 }
+
+test('timers that are retried one by one fire in the order of the calls', async () => {
+  const { world, machine } = club(false);
+  await using cluster = await opened({ settings: { stateMachine: machine } });
+  await cluster.makeLeader('a');
+  const node = cluster.node('b');
+  await cluster.drive(node.service(machine).plan(['a', 4]));
+  await cluster.run(500);
+  const listed = await cluster.drive(node.failedMessages(machine));
+  world.isBroken = false;
+  async function retryBackwards(): Promise<void> {
+    for (const { id } of listed.toReversed()) await node.retryFailedMessage(machine, id);
+  }
+  await cluster.drive(retryBackwards());
+  await cluster.run(200);
+  assert.deepEqual([...new Set(world.rung.a)], [3, 2, 1, 0]);
+});
+
+test('the retry of a timer that does not fire succeeds at its time limit', async () => {
+  const { world, machine } = club(false);
+  await using cluster = await opened({
+    nodes: 1,
+    settings: { stateMachine: machine, tickMs: 100 },
+  });
+  const node = cluster.node('a');
+  await cluster.drive(node.service(machine).plan(['a', 2]));
+  await cluster.run(500);
+  const [first, second] = await cluster.drive(node.failedMessages(machine));
+  world.isBroken = false;
+  async function retryBoth(): Promise<void> {
+    // This ends just after a tick, and the next timer fires only at the next one.
+    await node.retryFailedMessage(machine, first?.id ?? '');
+    assert.equal(await node.retryFailedMessage(machine, second?.id ?? '', { timeoutMs: 30 }), true);
+    assert.deepEqual(world.rung.a, [0]);
+  }
+  await cluster.drive(retryBoth());
+});

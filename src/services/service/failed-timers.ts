@@ -107,6 +107,12 @@ export function settleTimer({ header, timers }: ServiceStore, step: TimerSettlem
   else timers.delete(key, id);
 }
 
+/** When a timer is due; undefined if there is none. The request may come from any client. */
+export function dueMsOf({ timers }: ServiceStore, request: unknown): number | undefined {
+  const { key, id } = Object(request) as Partial<Timer>;
+  return typeof key === 'string' && typeof id === 'string' ? timers.get(key, id)?.dueMs : undefined;
+}
+
 /** Ignores the failures that the partition does not have. */
 export function retryTimers(store: ServiceStore, failureIds: readonly string[]): void {
   for (const failureId of failureIds) {

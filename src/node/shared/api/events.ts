@@ -256,7 +256,10 @@ export interface EventMethods {
     machine: AnyService,
     options?: WaitOptions & { readonly limit?: number },
   ): Promise<FailedMessage[]>;
-  /** Runs a failed message again. Resolves with whether there was such a message. */
+  /**
+   * Runs a failed message or timer again. Resolves with whether there was one. For a timer, it first
+   * waits until that has fired, at most for `timeoutMs`.
+   */
   retryFailedMessage(machine: AnyService, id: string, options?: WaitOptions): Promise<boolean>;
   /** Resolves with whether there was such a message. */
   removeFailedMessage(machine: AnyService, id: string, options?: WaitOptions): Promise<boolean>;

@@ -9,6 +9,7 @@ import type { JournalRecord } from '../../../../services/service/store.ts';
 import type { MachineRange } from '../calls/machine-keys.ts';
 import { contentOf } from './items.ts';
 import type { Journals } from './journals.ts';
+import { awaitFired } from './timer-retries.ts';
 
 /** The oldest failures first. */
 export async function listFailed(
@@ -56,6 +57,7 @@ export async function settleFailed(
         ? { kind: 'settle' as const, position }
         : { kind: 'settleTimer' as const, timer, failureId: id };
     await journals.write(range, { ...step, name: consumer, key, isRetried });
+    if (isRetried && timer !== undefined) await awaitFired(journals, record, timer);
   });
   return isFound;
 }

@@ -39,6 +39,10 @@ export class Journals {
     this.#limits = limits;
   }
 
+  get limits(): WaitOptions & { readonly timeoutMs: number } {
+    return this.#limits;
+  }
+
   isCurrent({ partitionId, rangeVersion }: MachineRange): boolean {
     const now = this.access.keys.ranges().find((each) => each.partitionId === partitionId);
     return now?.rangeVersion === rangeVersion;

@@ -1,6 +1,8 @@
 // Retries all failed timers of a service, in bounded steps and in the order in which they were due.
 // A timer that fails again keeps its place, so the next step, which begins after it, leaves it out.
+// The retry of a single timer waits here until that timer has fired.
 
+import { isKommanderError } from '../../../../base/errors.ts';
 import { allHashes } from '../../../../base/hash-spans.ts';
 import { retriedCountMax } from '../../../../services/service/failed-timers.ts';
 import {
@@ -9,8 +11,9 @@ import {
   type TimerPlace,
 } from '../../../../services/service/failure-index.ts';
 import { failedName } from '../../../../services/service/message-formats.ts';
+import type { JournalRecord } from '../../../../services/service/store.ts';
 import type { MachineRange } from '../calls/machine-keys.ts';
-import type { Journals } from './journals.ts';
+import { Journals } from './journals.ts';
 
 export interface RetriedTimers {
   /** Absent while the cluster may not use generation 13. Timers are then retried one by one. */
@@ -51,4 +54,39 @@ export async function retryOldestTimers(
     count += failureIds.length;
   }
   return { count, ...(end && { next: { dueMs: end.dueMs, key: end.key, id: end.id } }) };
+}
+
+/** Milliseconds between two looks at a retried timer. */
+const firedPollMs = 10;
+
+/**
+ * Waits until a retried timer has fired, at most for the call's time limit. The timer has its first
+ * time back, so a timer that is retried later could otherwise fire before it.
+ */
+export async function awaitFired(
+  { access, limits }: Journals,
+  { key, timeMs: failedAtMs }: JournalRecord,
+  id: string,
+): Promise<void> {
+  const { clock } = access.owner.timing;
+  const deadlineMs = clock.monotonicMs() + limits.timeoutMs;
+  const hash = access.keys.hashOf(key);
+  const query = { name: '_timerDue', input: { key, id } };
+  try {
+    for (
+      let timeoutMs = limits.timeoutMs;
+      timeoutMs >= 1;
+      timeoutMs = deadlineMs - clock.monotonicMs()
+    ) {
+      const journals = new Journals(access, { ...limits, timeoutMs });
+      const range = access.keys.ranges().find(({ endHash }) => hash < endHash);
+      const read = range && (await journals.read<number | undefined>(range, query, 'linearizable'));
+      // A timer that has failed again, or that its command has set anew, is due later.
+      if (read !== undefined && (read.value ?? Infinity) > failedAtMs) return;
+      await journals.pause(firedPollMs);
+    }
+  } catch (error) {
+    // The retry is committed, which the error of a read would deny.
+    if (!isKommanderError(error)) throw error;
+  }
 }
