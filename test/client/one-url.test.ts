@@ -89,7 +89,7 @@ test('a call leaves a node that refuses it and keeps the connection', async (t) 
   await createClient({ urls: [url] }).put('key', 'value');
 });
 
-test('a retry keeps its URL for a proxy agent, which joins the origin and the path', async (t) => {
+test('a retry names the same origin to the global dispatcher', async (t) => {
   const healthy = await singleServer(t);
   const { url } = await openBalancer(t, (await refusingServer(t, 'NO_LEADER')).url, healthy);
   await fillPool(healthy);
@@ -98,8 +98,8 @@ test('a retry keeps its URL for a proxy agent, which joins the origin and the pa
   };
   const { mock } = t.mock.method(dispatcher, 'dispatch');
   await createClient({ urls: [url] }).get('key');
-  const sent = mock.calls.map(({ arguments: [{ origin, path }] }) => origin + path);
-  assert.deepEqual(sent.slice(0, 2), [`${url}/v1/kv/key`, `${url}/v1/kv/key`]);
+  const sent = mock.calls.map(({ arguments: [{ origin, path }] }) => [origin, path]);
+  assert.deepEqual(sent.slice(0, 2), Array(2).fill([url, '/v1/kv/key']));
 });
 
 test('commands get past a node that refuses them or is silent', async (t) => {

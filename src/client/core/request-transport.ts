@@ -4,7 +4,7 @@ import type { ClientOptions } from '../api.ts';
 import { timeoutHeader } from '../protocol/batch.ts';
 import { offerHeader, passHeader } from '../protocol/socket.ts';
 import { type Message, type Reply, type SentRequest, workingStatus } from './replies.ts';
-import { tab } from './runtime.ts';
+import { alarm, sleep, tab } from './runtime.ts';
 import type { Server } from './servers.ts';
 import type { ClientSocket } from './socket.ts';
 import { takeOffer } from './socket-offers.ts';
@@ -15,6 +15,10 @@ export type { Reply, SentRequest };
 
 /** With this much time, an attempt outlasts the 5 s for which a node may hold a write. */
 const ampleMs = 6_000;
+
+/** Milliseconds in which an idle connection must answer a probe. */
+const probeMs = 250;
+const probeMessage = { method: 'GET', path: '/readyz', headers: {}, body: undefined };
 
 /** Tells the node the time limits of a request's attempts, so that it can refuse them in time. */
 export function timeoutHeaders(
@@ -38,7 +42,10 @@ export function send(
 }
 
 function sendByHttp(server: Server, message: Message): SentRequest {
-  const sending = tryDispatch(server, message) ?? sendByFetch(fetch, server, message);
+  const sendNow = (): SentRequest =>
+    tryDispatch(server, message) ?? sendByFetch(fetch, server, message);
+  const isSilent = server.needsNewConnection && server.duplicateCount > 0;
+  const sending = isSilent ? sendAfterProbe(server, sendNow) : sendNow();
   let moved: SentRequest | undefined;
   let isAborted = false;
   // Moves a stream to a socket. Over HTTP, it would take up one of the six connections that a
@@ -71,6 +78,34 @@ function sendByHttp(server: Server, message: Message): SentRequest {
     isAborted = true;
     moved?.abort(reason);
     sending.abort(reason);
+  };
+  return { reply, abort };
+}
+
+/**
+ * If one connection is silent, the idle ones may be dead too, and a pool cannot be asked for a new
+ * one. So a probe takes the next connection first. Unless a ready node answers, that connection is
+ * closed, and the pool replaces it. Aborting a write instead would make its outcome unknown.
+ */
+function sendAfterProbe(server: Server, sendNow: () => SentRequest): SentRequest {
+  // The copy keeps a good connection open, and keeps its answer from counting as one to a call.
+  const probe = tryDispatch({ ...server, needsNewConnection: false }, probeMessage);
+  if (probe === undefined) return sendNow();
+  let current = probe;
+  let abortReason: Error | undefined;
+  const cancel = alarm(probeMs, undefined, () => probe.abort(new Error('the probe has no answer')));
+  const reply = Promise.allSettled([probe.reply]).then(async () => {
+    cancel();
+    // The pool learns only after a whole turn of the event loop that the connection is free.
+    await sleep(1, undefined);
+    await sleep(1, undefined);
+    if (abortReason) throw abortReason;
+    current = sendNow();
+    return await current.reply;
+  });
+  const abort = (reason: Error): void => {
+    abortReason = reason;
+    current.abort(reason);
   };
   return { reply, abort };
 }

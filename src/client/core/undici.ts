@@ -11,7 +11,6 @@ import { type Message, type Reply, type SentRequest, WholeReply } from './replie
 const dispatcherKey = Symbol.for('undici.globalDispatcher.1');
 
 interface Dispatcher {
-  readonly isMockActive?: boolean;
   dispatch(request: object, handler: object): void;
 }
 
@@ -94,15 +93,9 @@ export function tryDispatch(server: Target, message: Message): SentRequest | und
   };
   const path = url.slice(origin.length) + message.path;
   const request = { origin, path, method, headers, body, maxRedirections: 0 };
-  // A dispatcher cannot be asked for a new connection. But it has a pool for each spelling of an
-  // origin, and with `reset` the one with the slash keeps no connection. A mock knows one spelling.
-  if (server.needsNewConnection && !dispatcher.isMockActive) {
-    // A proxy agent sends `origin + path`, which uses `valueOf`, and must not get a second slash.
-    const withSlash = Object.assign(new URL(origin), { valueOf: () => origin });
-    Object.assign(request, { origin: withSlash, reset: true });
-  }
   try {
-    dispatcher.dispatch(request, handler);
+    // With `reset`, the connection closes after the answer, so that a retry gets a new one.
+    dispatcher.dispatch(server.needsNewConnection ? { ...request, reset: true } : request, handler);
   } catch (error) {
     reject(error);
   }
