@@ -28,6 +28,7 @@ export const gatePaths: readonly string[] = [
   // Mostly in virtual time.
   'src/',
   'test/backup/cluster/',
+  'test/client/faults/',
   'test/node/distance/costs.',
   'test/node/distance/failover.',
   'test/node/distance/priorities.',

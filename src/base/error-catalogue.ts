@@ -354,7 +354,10 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   METHOD_NOT_ALLOWED: permanent,
   /** The body of the request is larger than the limit. Send a smaller one. */
   BODY_TOO_LARGE: permanent,
-  /** The server is restoring its data, or waits to join. Try again, or ask another node. */
+  /**
+   * The server is restoring its data, waits to join, or has just resumed after a long pause. Try
+   * again, or ask another node.
+   */
   SERVER_STARTING: transient,
   /** The server is shutting down. Ask another node. */
   SERVER_CLOSING: transient,

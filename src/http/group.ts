@@ -13,6 +13,8 @@ import type { PartitionId, Wal } from '../ports/wal.ts';
 import type { Caller } from './caller.ts';
 import type { Fields } from './fields.ts';
 import type { Audience } from './guard.ts';
+import type { CallerTiming } from './idempotency.ts';
+import type { RequestDates } from './request-dates.ts';
 
 /** A running node, as it is given to a port. */
 export interface Attached {
@@ -48,6 +50,7 @@ export interface KeyCounts {
 export interface Served extends Attached {
   readonly clock: Clock;
   readonly observer: Observer;
+  readonly dates: RequestDates;
   /** Fires when the port begins to close. Answers that last long must end then. */
   readonly closing: AbortSignal;
   /**
@@ -137,11 +140,9 @@ export interface BatchRunner {
 }
 
 /** One operation of a batch. */
-export interface BatchPart {
+export interface BatchPart extends CallerTiming {
   /** Its position in the request. */
   readonly position: number;
-  /** How long its caller waits, if the request says so. */
-  readonly timeoutMs: number | undefined;
   /** How many requests it counts as; at first 1. @see countAs */
   requestCount: number;
 }

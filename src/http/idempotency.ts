@@ -1,11 +1,13 @@
 // Parses what makes an HTTP write safe to retry. The node remembers the result of a write for
 // `sessionMs` under its header `Idempotency-Key` (draft-ietf-httpapi-idempotency-key-header), and
-// gives that result to a retry. We add two things to the draft:
+// gives that result to a retry. We add three things to the draft:
 //
 // - A sequence lets one key serve many writes, made one at a time. A higher number is a new write,
 //   and the same number is a retry.
 // - An age is the time since the client's first attempt. A retry is refused if that attempt may be
 //   forgotten, because the write could otherwise take effect twice.
+// - A date is the time at which the request was sent, so that its delay counts too
+//   (`request-dates.ts`).
 
 import { createHash } from 'node:crypto';
 import { clientKeyPrefix } from '../base/client-keys.ts';
@@ -16,6 +18,7 @@ import type { HandleOptions, WriteOptions } from '../node/shared/api/calls.ts';
 import type { KommanderNode } from '../node/shared/api/node.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { type Caller, fullCaller } from './caller.ts';
+import { type RequestDates, sentMsOf } from './request-dates.ts';
 
 /**
  * Milliseconds for which the node tries a write, the same as without an idempotency key. After
@@ -44,6 +47,15 @@ const bareKey = /^[!#-~]{1,255}$/;
 export interface SessionSettings {
   readonly node: Pick<KommanderNode, 'clock'>;
   readonly sessionMs: number;
+  readonly dates: Pick<RequestDates, 'admit'>;
+}
+
+/** What the headers of a request say about the times of one operation. */
+export interface CallerTiming {
+  /** How long the caller waits. */
+  readonly timeoutMs: number | undefined;
+  /** When the request was sent, in milliseconds since 1970. */
+  readonly sentMs: number | undefined;
 }
 
 /**
@@ -71,8 +83,13 @@ export function parseIdempotency(
   return idempotentWriteOptions(
     { idempotencyKey: keyIn(keyHeader), sequence, ageMs },
     served,
-    callerTimeoutsMs(headers)[0],
+    callerTiming(headers),
   );
+}
+
+/** For a request with one operation. @throws INVALID_ARGUMENT */
+export function callerTiming(headers: RouteContext['headers']): CallerTiming {
+  return { timeoutMs: callerTimeoutsMs(headers)[0], sentMs: sentMsOf(headers) };
 }
 
 /** How long the caller waits for each operation. It is a hint, so what is invalid is ignored. */
@@ -85,12 +102,12 @@ export function callerTimeoutsMs(headers: RouteContext['headers']): (number | un
  * The options of a write, from fields that are checked already. They say when the call began, so
  * call this before any wait.
  *
- * @throws SESSION_EXPIRED
+ * @throws SESSION_EXPIRED, SERVER_STARTING
  */
 export function idempotentWriteOptions(
   { idempotencyKey, sequence = 0, ageMs }: Pick<Operation, 'idempotencyKey' | 'sequence' | 'ageMs'>,
-  { node, sessionMs }: SessionSettings,
-  callerTimeoutMs?: number,
+  { node, sessionMs, dates }: SessionSettings,
+  { timeoutMs: callerTimeoutMs, sentMs }: CallerTiming,
 ): HandleOptions {
   if (idempotencyKey === undefined) return {};
   if (ageMs !== undefined && ageMs > sessionMs / 2) {
@@ -99,12 +116,14 @@ export function idempotentWriteOptions(
       { code: 'SESSION_EXPIRED', details: { reason: 'its first attempt is too old' } },
     );
   }
+  const isGenerated = idempotencyKey.startsWith(clientKeyPrefix);
+  const delayMs = dates.admit(sentMs, isGenerated ? (ageMs ?? 0) : undefined);
   // A key may expire while its call is under way, so the node is told when the call began
   // (`_beganMs`). A key that the application has chosen may have been used long ago, and have been
   // about to expire when the call began. For such a key, the time that the client has spent counts
-  // too. A key that our client has generated is no older than its call, so the check above shows
+  // too. A key that our client has generated is no older than its call, so the checks above show
   // that it is still remembered.
-  const waitedMs = idempotencyKey.startsWith(clientKeyPrefix) ? 0 : (ageMs ?? 0);
+  const waitedMs = isGenerated ? 0 : (ageMs ?? 0) + delayMs;
   const nowMs = (node.clock ?? systemClock).monotonicMs();
   const _beganMs = nowMs - waitedMs;
   const _answerByMs =

@@ -8,6 +8,7 @@ import { assert } from '../base/assert.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
 import { socketPath } from '../client/protocol/socket.ts';
 import { type HttpAnswer, jsonAnswer, openRouter, type Router } from '../net/index.ts';
+import type { OwnNode } from '../node/shared/api/node.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
 import { pathHeadOf } from './cors.ts';
@@ -17,9 +18,12 @@ import type {
   HttpContext,
   HttpRoute,
   RouteGroup,
+  Served,
   ServerStart,
 } from './group.ts';
+import { sessionMsMin } from './idempotency.ts';
 import { operatorRoutes } from './operators/routes.ts';
+import { RequestDates } from './request-dates.ts';
 import { serviceRoutes } from './services/group.ts';
 
 /** A group of routes on this port, with the state that its routes get. */
@@ -50,7 +54,8 @@ export class Mounts<Given> {
   readonly #closing = new AbortController();
   /** Resolves when the node is attached, or the port closes without one. */
   readonly #startEnded = Promise.withResolvers<void>();
-  #isAttached = false;
+  /** Absent until there is a node. */
+  #served: Served | undefined;
   #closed: Promise<unknown> | undefined;
 
   constructor(options: MountOptions<Given>) {
@@ -86,23 +91,28 @@ export class Mounts<Given> {
     const { clock, observer } = this.#options;
     const operations = new Map<string, BatchOperations>();
     const closing = this.#closing.signal;
-    const served = { ...attached, clock, observer, closing, operations, waits: new Map() };
+    // With a shorter time, the delays of an ordinary network would count as too long.
+    const sessionMs = Math.max(attached.sessionMs, sessionMsMin);
+    const dates = new RequestDates({ node: attached.node as OwnNode, clock, sessionMs, closing });
+    const served = { ...attached, clock, observer, dates, closing, operations, waits: new Map() };
     for (const mount of this.#mounts) {
       mount.state = mount.group.open(served);
       const groupOperations = mount.group.operationsOf?.(mount.state);
       if (groupOperations !== undefined)
         for (const name of groupOperations.names) operations.set(name, groupOperations);
     }
-    this.#isAttached = true;
+    this.#served = served;
     this.#startEnded.resolve();
   }
 
   /** @throws SERVER_STARTING, SERVER_CLOSING, and what the route throws */
   answer(route: MountedRoute, context: HttpContext): HttpAnswer | Promise<HttpAnswer> {
     if ('answerAlways' in route) return route.answerAlways(context);
-    if (this.#isAttached) {
+    if (this.#served) {
       if (this.isClosing) throw refusal('SERVER_CLOSING', 'the server is shutting down');
-      return route.answer(route.mount.state, context);
+      return this.#served.dates.withCorrection(context.headers, () =>
+        route.answer(route.mount.state, context),
+      );
     }
     const { start } = this.#options;
     if (route.probe === 'health') return jsonAnswer(200, { status: 'starting' });
@@ -133,7 +143,7 @@ export class Mounts<Given> {
   close(): Promise<unknown> {
     this.#closing.abort();
     this.#startEnded.resolve();
-    const opened = this.#isAttached ? this.#mounts : [];
+    const opened = this.#served ? this.#mounts : [];
     this.#closed ??= Promise.all(opened.map(async ({ group, state }) => group.close?.(state)));
     return this.#closed;
   }

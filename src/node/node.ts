@@ -246,6 +246,7 @@ export function nodeOf(layers: Layers): KommanderNode {
     _unreadyReasons: async () => unreadyReasons(layers.api),
     _cancelTimers: (timers, options) => cancelTimers(layers.api, timers, options),
     _migrateFirst: (order, options) => migrateFirst(layers.api, order, options),
+    _timeMs: () => layers.time.steadyClock.wallMs(),
     _life: layers.lifecycle,
     _lacksQuorum: (partitionId) => lacksQuorum(layers.replicas, partitionId),
     // oxlint-disable-next-line typescript/no-deprecated -- This implements it.

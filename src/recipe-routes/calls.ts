@@ -17,7 +17,8 @@ import { countAs } from '../http/batch.ts';
 import { checkFields, idempotencyRules } from '../http/fields.ts';
 import type { BatchOperations, HttpContext } from '../http/group.ts';
 import {
-  callerTimeoutsMs,
+  type CallerTiming,
+  callerTiming,
   idempotentWriteOptions,
   scopedOptions,
   writeTimeoutMs,
@@ -55,7 +56,7 @@ export function recipeOperations(service: RecipeService): BatchOperations {
           if ('waitMs' in fields) countAs(context, part, 0);
           return {
             at: part.position,
-            ...(await runCall(service, context, fields, part.timeoutMs)),
+            ...(await runCall(service, context, fields, part)),
           };
         },
       };
@@ -76,8 +77,8 @@ export async function callAlone(service: RecipeService, context: HttpContext): P
   if (!isRecipeCall(given))
     throw invalidArgument('body', 'the body must be the JSON of an operation "recipe"');
   checkNumbers(body);
-  const [timeoutMs] = callerTimeoutsMs(context.headers);
-  const outcome = await runCall(service, context, ageMs ? { ...given, ageMs } : given, timeoutMs);
+  const timing = callerTiming(context.headers);
+  const outcome = await runCall(service, context, ageMs ? { ...given, ageMs } : given, timing);
   const headers = { 'kommander-node': service.node.nodeId };
   return { status: 200, headers, body: `${escapeControlCharacters(JSON.stringify(outcome))}\n` };
 }
@@ -87,7 +88,7 @@ async function runCall(
   service: RecipeService,
   context: HttpContext,
   fields: Readonly<Record<string, unknown>>,
-  callerTimeoutMs: number | undefined,
+  timing: CallerTiming,
 ): Promise<RecipeOutcome> {
   const { call, isCommand } = checkedCall(fields.call);
   checkFields(fields, isCommand ? commandRules : queryRules, 'call');
@@ -105,7 +106,7 @@ async function runCall(
     const idempotency = scopedOptions(
       caller,
       call.name,
-      idempotentWriteOptions(operation, service, callerTimeoutMs),
+      idempotentWriteOptions(operation, service, timing),
     );
     result = await recipes.write(call, { timeoutMs: writeTimeoutMs, ...idempotency });
   } else if (unlike === undefined || waitMs === undefined) {

@@ -254,13 +254,27 @@ export const serverDecoders: readonly Decoder[] = [
     name: 'http-idempotency',
     covers: ['http/idempotency.ts#parseIdempotency'],
     form: 'text',
-    samples: ['"a \\"b\\""\n7\n100', '8e03978e-40d5'].map(textSample),
+    samples: [
+      '"a \\"b\\""\n7\n100\n*/*; kommander-sent-ms=17',
+      'k\n1\n0\n\n17',
+      '8e03978e-40d5',
+    ].map(textSample),
     decode(bytes) {
-      const [key, sequence, age] = textOf(bytes).split('\n');
-      parseIdempotency({ 'idempotency-key': key, 'idempotency-sequence': sequence }, age, {
-        node: {},
-        sessionMs: 20_000,
-      });
+      const [key, sequence, age, accept, sent] = textOf(bytes).split('\n');
+      parseIdempotency(
+        {
+          'idempotency-key': key,
+          'idempotency-sequence': sequence,
+          accept,
+          'kommander-sent-ms': sent,
+        },
+        age,
+        {
+          node: {},
+          sessionMs: 20_000,
+          dates: { admit: () => 0 },
+        },
+      );
     },
     throws: ['INVALID_ARGUMENT', 'SESSION_EXPIRED'],
     bytesPerByte: 200,

@@ -118,9 +118,12 @@ for (const [what, call] of Object.entries<(queue: Queue<string>) => Promise<unkn
 test('a request counts the wait of its client only if the application has given the key', () => {
   const clock = { ...systemClock, monotonicMs: () => 9_000 };
   const beganMs = (idempotencyKey: string) =>
-    idempotentWriteOptions({ idempotencyKey, ageMs: 4_000 }, { node: { clock }, sessionMs: 20_000 })
-      ._beganMs;
-  assert.deepEqual([beganMs('order-17'), beganMs(`${clientKeyPrefix}drawn`)], [5_000, 9_000]);
+    idempotentWriteOptions(
+      { idempotencyKey, ageMs: 4_000 },
+      { node: { clock }, sessionMs: 20_000, dates: { admit: () => 500 } },
+      { timeoutMs: undefined, sentMs: 0 },
+    )._beganMs;
+  assert.deepEqual([beganMs('order-17'), beganMs(`${clientKeyPrefix}drawn`)], [4_500, 9_000]);
 });
 
 test('the first command with a key outlasts an outage as any other does, and no longer (slow)', async () => {

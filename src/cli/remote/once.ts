@@ -1,15 +1,20 @@
 // Exactly-once writes for commands. If a response is lost, the write is retried with one
-// idempotency key, at each address in turn.
+// idempotency key, at each address in turn. Each attempt is dated, so that a node refuses one
+// that arrives after its key may be forgotten.
 
 import { randomUUID } from 'node:crypto';
 import { type ErrorCode, isKommanderError, UntypedKommanderError } from '../../base/errors.ts';
 import { sleep } from '../../base/sleep.ts';
+import { isMisdated } from '../../client/protocol/answers.ts';
+import { sentHeader } from '../../client/protocol/request-dates.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { callRoute } from './requests.ts';
 import type { Target } from './target.ts';
 import type { Wire } from './wire.ts';
 
 const pauseMs = 250;
+/** No node refuses a request for so short a delay. */
+const promptMs = 4_000;
 /** The timeout of one attempt: longer than the node's own timeout for a write. */
 const attemptMsMax = 15_000;
 
@@ -47,21 +52,35 @@ export async function postOnce<Json>(
   request: OnceRequest,
 ): Promise<Wire<Json>> {
   const { body, idempotencyKey = randomUUID(), timeoutMs, waitsForSwitch = false } = request;
-  const startMs = systemClock.monotonicMs();
+  const [startMs, wallStartMs] = [systemClock.monotonicMs(), systemClock.wallMs()];
   const spentMs = (): number => Math.floor(systemClock.monotonicMs() - startMs);
+  // Only the wall clock sees a suspension of this host.
+  const ageMs = (): number => Math.max(spentMs(), Math.floor(systemClock.wallMs() - wallStartMs));
+  target.clockOffsetMs ??= wallStartMs - startMs;
+  let isRedated = false;
   let mayHaveTakenEffect = false;
   for (;;) {
+    const sentAgeMs = ageMs();
     try {
       const signal = AbortSignal.timeout(
         Math.max(1, Math.min(attemptMsMax, timeoutMs - spentMs())),
       );
       return await callRoute(target, path, {
-        body: { ...body, idempotencyKey, ageMs: spentMs() },
+        body: { ...body, idempotencyKey, ageMs: sentAgeMs },
+        headers: {
+          [sentHeader]: `${Math.round(systemClock.monotonicMs() + target.clockOffsetMs)}`,
+        },
         signal,
       });
     } catch (error) {
       if (!isKommanderError(error) || finalCodes.includes(error.code)) throw error;
       if (error.code === 'PARTITION_MOVED' && error.details.rangeVersion !== undefined) throw error;
+      if (isMisdated(error)) {
+        target.clockOffsetMs = Number(error.details.timeMs) - systemClock.monotonicMs();
+        // A prompt refusal shows that this host's clock is wrong, and that no copy has run.
+        isRedated = !isRedated && ageMs() - sentAgeMs < promptMs;
+        if (isRedated) continue;
+      }
       mayHaveTakenEffect ||= error.mayHaveCommitted;
       const isUnanswered =
         error.mayHaveCommitted || error.retryable || error.code === 'TRANSPORT_FAILED';
@@ -69,7 +88,7 @@ export async function postOnce<Json>(
       // helps. A reason names an obstacle that only an operator can remove.
       const isSwitching = error.code === 'MACHINE_VERSION' && error.details.reason === undefined;
       const shouldRetry = mayHaveTakenEffect
-        ? isUnanswered && error.code !== 'SESSION_EXPIRED'
+        ? isUnanswered && (error.code !== 'SESSION_EXPIRED' || isMisdated(error))
         : transientCodes.includes(error.code) || (waitsForSwitch && isSwitching);
       if (!shouldRetry || spentMs() + pauseMs >= timeoutMs) {
         if (!mayHaveTakenEffect) throw error;

@@ -57,6 +57,7 @@ const clusterCodes: readonly ErrorCode[] = [
 
 interface RequestInput {
   readonly method?: string;
+  readonly headers?: Readonly<Record<string, string>>;
   readonly body?: string | Uint8Array;
   /** Default: aborts after 30 seconds. */
   readonly signal?: AbortSignal;
@@ -280,7 +281,7 @@ export async function jsonOf<Json>(
 export async function callRoute<Json>(
   target: Target,
   path: string,
-  { body, ...init }: { readonly body?: object; readonly signal?: AbortSignal } = {},
+  { body, ...init }: { readonly body?: object } & Pick<RequestInput, 'headers' | 'signal'> = {},
 ): Promise<Wire<Json>> {
   try {
     const post = body && { method: 'POST', body: JSON.stringify(body) };

@@ -12,6 +12,8 @@ import { badProfile, loadProfiles, type Profile } from './profiles.ts';
 
 /** Nodes of one cluster. */
 export interface Target {
+  /** What `postOnce` adds to the monotonic clock to get the cluster's time. */
+  clockOffsetMs?: number;
   /** At least one. */
   readonly urls: readonly string[];
   readonly credentials: Credentials;

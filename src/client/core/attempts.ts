@@ -20,12 +20,14 @@ import {
   unexpectedAnswerError,
 } from '../protocol/answers.ts';
 import type { Part } from '../protocol/batch.ts';
+import { timeHeader } from '../protocol/request-dates.ts';
 import type { Admission, Limits } from './admission.ts';
 import type { Batcher, joinBatch } from './batching.ts';
 import type { RenewToken } from './credentials.ts';
 import { explainedFailure } from './hidden-answers.ts';
 import { type Reply, send, timeoutHeaders } from './request-transport.ts';
 import { alarm, stopwatch } from './runtime.ts';
+import { dateHeaders, noteServerTime } from './server-clock.ts';
 import { type Server, takesBatches } from './servers.ts';
 import type { SlowQueryState } from './slow-query-failover.ts';
 
@@ -49,7 +51,7 @@ export interface Request<Result> {
   readonly method: 'GET' | 'POST' | 'PUT' | 'DELETE';
   /**
    * The URL path. Absent for a group of writes (write-groups.ts), which can only be sent in a
-   * batch. A group is not retried unless an attempt may have taken effect.
+   * batch.
    *
    * @param ageMs since the first attempt that may have taken effect; otherwise 0
    */
@@ -122,6 +124,8 @@ export class ServerAttempt {
   isUnsafe = false;
   /** The node has run the operation in a batch, but its outcome was too large for the response. */
   hasRun = false;
+  /** It was sent a second time, because its server has refused its date. */
+  isRedated = false;
   /** It began while another attempt of its call was running at the same URL (same-url.ts). */
   isDuplicate = false;
   /** The query has a short time limit on the server (`slow-query-failover.ts`). */
@@ -227,7 +231,7 @@ function retryAgeMs<Result>({ open, keyAgeMs }: Attempts<Result>, attempt: Serve
   const callAgeMs = keyAgeMs?.() ?? 0;
   if (callAgeMs >= notableAgeMs) return callAgeMs;
   const first = open[0];
-  return first === undefined || first === attempt ? 0 : first.ageMs();
+  return first === undefined || (first === attempt && !attempt.hasRun) ? 0 : first.ageMs();
 }
 
 function requestOf<Result>({ request }: Attempts<Result>, attempt: ServerAttempt): Request<Result> {
@@ -260,6 +264,7 @@ async function sendOwnRequest<Result>(
   const headers = {
     ...requestHeaders,
     ...credentials,
+    ...(method !== 'GET' && !isStream && dateHeaders(server)),
     ...(call.isWrite && timeoutHeaders(server, [limitMs])),
   };
   let hasCallTimedOut = false;
@@ -288,6 +293,7 @@ async function sendOwnRequest<Result>(
   try {
     const reply = await sending.reply;
     attempt.isTransferring = true;
+    noteServerTime(server, reply.headers.get(timeHeader));
     if (
       (key ?? request.leader) !== undefined &&
       (reply.ok || reply.headers.get('kommander-node') !== null)

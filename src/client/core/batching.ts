@@ -20,10 +20,12 @@ import {
   unexpectedAnswerError,
 } from '../protocol/answers.ts';
 import { batchLimits, type OutcomeLine, type Part } from '../protocol/batch.ts';
+import { timeHeader } from '../protocol/request-dates.ts';
 import type { CommandGroup } from '../protocol/services.ts';
 import { explainedFailure } from './hidden-answers.ts';
 import { type SentRequest, send, timeoutHeaders } from './request-transport.ts';
-import { afterTurn, alarm, stopwatch } from './runtime.ts';
+import { afterTurn, alarm, monotonicMs, stopwatch } from './runtime.ts';
+import { dateHeaders, noteServerTime } from './server-clock.ts';
 import type { Server, Servers } from './servers.ts';
 
 /**
@@ -80,6 +82,8 @@ class Member {
 
 interface Batch extends Pick<BatchedAttempt, 'credentials'> {
   readonly server: Server;
+  /** On the monotonic clock. The ages in its operations are no older, so this is its date. */
+  readonly madeAtMs: number;
   members: Member[];
   /** The number of operations. Each write of a group counts as one. */
   count: number;
@@ -150,6 +154,7 @@ function batchFor(
   const batch: Batch = {
     server,
     credentials,
+    madeAtMs: monotonicMs(),
     members: [],
     count,
     bytes,
@@ -211,6 +216,7 @@ async function exchange(batcher: Batcher, batch: Batch): Promise<KommanderError 
     headers: {
       'content-type': 'application/json',
       ...credentials,
+      ...dateHeaders(server, batch.madeAtMs),
       ...timeoutHeaders(server, limitsMs),
     },
     body: JSON.stringify(members.map(({ operation }) => operation)),
@@ -230,6 +236,9 @@ async function exchange(batcher: Batcher, batch: Batch): Promise<KommanderError 
   const cancel = alarm(attemptMs, undefined, () => batch.abort?.(timeoutReason(attemptMs)));
   try {
     const reply = await sending.reply;
+    // The reply comes with its last line, so after a long poll the time in its head is outdated.
+    if (!members.some(({ operation }) => 'waitMs' in operation))
+      noteServerTime(server, reply.headers.get(timeHeader));
     if (reply.ok)
       return members.some(isWaiting) ? unexpectedAnswerError(server.url, reply.status) : undefined;
     const error = errorIn(server.url, reply.status, await reply.text());

@@ -23,7 +23,7 @@ import {
   KommanderError,
   withoutEffect,
 } from '../../base/errors.ts';
-import { aborted, isVerdict } from '../protocol/answers.ts';
+import { aborted, isMisdated, isVerdict } from '../protocol/answers.ts';
 import { nodeFaultCodes } from '../protocol/node-faults.ts';
 import type { Limits } from './admission.ts';
 import {
@@ -34,8 +34,10 @@ import {
   ServerAttempt,
 } from './attempts.ts';
 import { isSameCaller, type RenewToken, tokenOf, withToken } from './credentials.ts';
+import { concernsGroup } from './group-refusals.ts';
 import { alarm, jittered, pause, stopwatch } from './runtime.ts';
 import { callDuplicatesMax, isAsking, mayDuplicate, noteDuration } from './same-url.ts';
+import { noteServerTime } from './server-clock.ts';
 import { noteFailure, rankedFor, type Server } from './servers.ts';
 import type { SlowQueryState } from './slow-query-failover.ts';
 
@@ -279,9 +281,7 @@ function begin<Result>(
   isDuplicate: boolean,
 ): ServerAttempt {
   const { request } = call;
-  // A request that fits into a batch is small, so its lazily built `body` is not read here.
-  const isLarge = !request.operation && (request.body?.length ?? 0) > smallBodyLengthMax;
-  const attempt = new ServerAttempt(server, isLarge);
+  const attempt = new ServerAttempt(server, isLarge(request));
   attempt.isBrief = request.slowQueryState?.needsShortTimeout(server) ?? false;
   if (isDuplicate) {
     attempt.isDuplicate = true;
@@ -293,10 +293,25 @@ function begin<Result>(
   return attempt;
 }
 
-/** Makes the attempt, and again with each new token that a refusal brings. */
+/** A request that fits into a batch is small, so its lazily built `body` is not read here. */
+function isLarge<Result>(request: Request<Result>): boolean {
+  return !request.operation && (request.body?.length ?? 0) > smallBodyLengthMax;
+}
+
+/** Makes the attempt, and again with each new token or date that a refusal brings. */
 function runAttempt<Result>(call: ClientCall<Result>, attempt: ServerAttempt): void {
   const { token, caller } = call;
   makeAttempt(call, attempt, (outcome) => {
+    if (isKommanderError(outcome) && isMisdated(outcome)) {
+      noteServerTime(attempt.server, outcome.details.timeMs);
+      // A prompt refusal shows that the clock was wrong. After a late one, an earlier copy of the
+      // request may have run, so the attempt counts as one that may have written.
+      if (attempt.isRunning && !attempt.isRedated && attempt.ageMs() < patienceMs) {
+        attempt.isRedated = true;
+        attempt.isTransferring = isLarge(call.request);
+        return runAttempt(call, attempt);
+      }
+    }
     const { renewToken } = caller;
     if (!renewToken || !attempt.isRunning || !isKommanderError(outcome, 'NOT_AUTHENTICATED'))
       return endAttempt(call, attempt, outcome);
@@ -461,11 +476,11 @@ function recordOutcome<Result>(
   const mayAskOthers =
     isRouteMissing && (call.round < missingRouteRoundsMax || call.open.length > 0);
   // Stop after a permanent error, after a write without an idempotency key that may have committed,
-  // and when a group of writes (which has no `path`) has failed without effect, except by overload.
+  // and when a group of writes (which has no `path`) is refused where single writes may pass.
   call.isRefused =
     (!isServerFault && !mayAskOthers && outcome.code !== 'UPGRADE_NEEDED') ||
     (attempt.isUnsafe && mayHaveWritten) ||
-    (call.request.path === undefined && call.open.length === 0 && !outcome.details.limitedBy);
+    (call.request.path === undefined && call.open.length === 0 && concernsGroup(outcome));
   // What a node has said explains more than the silence of another.
   if (call.isRefused || !call.reason || isSilence(call.reason) || !isSilence(outcome))
     call.reason = outcome;
@@ -507,7 +522,10 @@ function isSilence({ code, details }: KommanderError): boolean {
 }
 
 /** Whether a retry, later or at another node, may succeed. */
-function isTransient({ code, details: { status }, retryable }: KommanderError): boolean {
+function isTransient(error: KommanderError): boolean {
+  const { code, retryable } = error;
+  const { status } = error.details;
+  if (isMisdated(error)) return true;
   if (typeof status === 'number') return status >= 500 || status === 408 || status === 429;
   // Every node refuses while one is short of memory, and that lasts until somebody acts.
   if (code === 'MEMORY_FULL') return false;

@@ -5,6 +5,7 @@
 import { doubled } from '../../base/backoff.ts';
 import type { KeyLeaders } from './key-leaders.ts';
 import { stopwatch } from './runtime.ts';
+import type { ClockOffset } from './server-clock.ts';
 import type { ClientSocket } from './socket.ts';
 
 /** Milliseconds for which a server is avoided: doubled with each failure in a row. */
@@ -19,6 +20,7 @@ const overloadedMs = 2_000;
 export interface Server {
   readonly url: string;
   readonly origin: string;
+  readonly clockOffset: ClockOffset;
   /** Grows whenever a part of an answer comes from this server. */
   heardCount: number;
   /** Milliseconds that its last attempt took. Infinity if that was refused for overload. */
@@ -71,10 +73,11 @@ export interface Servers {
   readonly lacksPage?: boolean;
 }
 
-export function serverAt(url: string): Server {
+export function serverAt(url: string, cluster: ClockOffset['cluster'] = {}): Server {
   return {
     url,
     origin: URL.canParse(url) ? new URL(url).origin : '',
+    clockOffset: { cluster },
     heardCount: 0,
     answerMs: 0,
     duplicateCount: 0,

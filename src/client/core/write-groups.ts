@@ -1,24 +1,30 @@
 // Joins writes into groups. Writes that would share a batch, and whose keys are in one partition,
 // become one call with one session, which the partition appends as one list of entries. A group can
-// take effect only in the version of the hash range that it names. Once it is certain that a group
-// has had no effect and never will, its writes are sent one by one. What is sent differs for keys
-// and for services, and is up to their `GroupKind`.
+// take effect only in the version of the hash range that it names. Its writes get new keys only if
+// the log answers that the group has had no effect, or if the group itself is refused
+// (group-refusals.ts). What is sent differs for keys and for services, and is up to their
+// `GroupKind`.
 
 import { must } from '../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { asError } from '../../base/thrown.ts';
 import type { CallOptions } from '../api.ts';
 import { batchLimits } from '../protocol/batch.ts';
+import type { Request } from './attempts.ts';
 import { beforeBatch } from './batching.ts';
+import { callServers, pauseMsOf } from './call-attempts.ts';
 import { tokenOf, withToken } from './credentials.ts';
-import { stopwatch } from './runtime.ts';
+import { concernsGroup } from './group-refusals.ts';
+import { pause, stopwatch } from './runtime.ts';
 import { rankedFor } from './servers.ts';
-import type { Writer } from './sessions.ts';
+import { inSession, type Writer } from './sessions.ts';
 
 /** The most characters in the keys and values of a group, so that a batch has room for it. */
 export const groupCharsMax = 65_536;
 /** Milliseconds by which the time limits of a group's writes may differ. */
 const spreadMsMax = 50;
+/** How often a group is refused before its writes are sent one by one. */
+export const groupRefusalsMax = 3;
 
 export type Limits = CallOptions & { readonly timeoutMs: number };
 
@@ -101,6 +107,48 @@ export function joinGroup<Range extends Gathering, Call, Result>(
   return new Promise((resolve) => group.resolvers.push(resolve));
 }
 
+/**
+ * Sends a group under one key. Nodes may differ in their tokens, code, memory and partition map, so
+ * one may have run a copy of the request that another refuses. A refusal therefore counts only once
+ * it has been repeated.
+ *
+ * @throws as `callServers`
+ */
+export function callAsGroup<Result>(
+  writer: Writer,
+  requestOf: (idempotencyKey: string, sequence: number) => Request<Result>,
+  limits: Limits,
+): Promise<Result> {
+  return inSession(writer, async (idempotencyKey, sequence) => {
+    const request = requestOf(idempotencyKey, sequence);
+    const elapsedMs = stopwatch();
+    const restMs = (): number => Math.max(1, limits.timeoutMs - elapsedMs());
+    for (let count = 1; ; count++) {
+      try {
+        return await callServers(writer, request, { ...limits, timeoutMs: restMs() });
+      } catch (cause) {
+        if (isKommanderError(cause, 'IDEMPOTENCY_KEY_REUSED')) throw otherCopyHasRun(cause);
+        if (!isKommanderError(cause) || !needsConfirmation(cause)) throw cause;
+        if (count === groupRefusalsMax || restMs() < 4 * pauseMsOf(0)) throw cause;
+      }
+      await pause(pauseMsOf(0), limits.signal);
+    }
+  });
+}
+
+/** Three refusals hold for all nodes: the leader's, the log's, and the lack of groups. */
+function needsConfirmation(error: KommanderError): boolean {
+  const isFinal = ['TOO_MANY_SESSIONS', 'COMMAND_SKIPPED', 'UPGRADE_NEEDED'].includes(error.code);
+  return !isFinal && concernsGroup(error);
+}
+
+/** Only this group has its key and sequence, so a node has run it with other calls left out. */
+function otherCopyHasRun(cause: KommanderError): KommanderError {
+  const message =
+    'another copy of the request has taken effect, with or without this write; read the state to find out';
+  return new KommanderError(message, { code: 'OUTCOME_UNKNOWN', cause });
+}
+
 /** The group takes calls until the next batch leaves for the leader of its range. */
 function openGroup<Range extends Gathering, Call, Result>(
   kind: GroupKind<Range, Call, Result>,
@@ -129,13 +177,7 @@ async function sendGroup<Range, Call, Result>(
   try {
     if (calls.length > 1) outcomes = await kind.sendGroup(writer, range, group);
   } catch (error) {
-    // One by one, the calls would only add to an overload.
-    if (
-      !isKommanderError(error) ||
-      error.mayHaveCommitted ||
-      error.details.limitedBy ||
-      elapsedMs() >= limits.timeoutMs
-    ) {
+    if (!isKommanderError(error) || !concernsGroup(error) || elapsedMs() >= limits.timeoutMs) {
       for (const resolve of resolvers) resolve(Promise.reject(asError(error)));
       return;
     }

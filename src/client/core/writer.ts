@@ -24,10 +24,12 @@ import type { Writer } from './sessions.ts';
  */
 export function plainWriter({ urls, ...settings }: SharedSettings): Writer {
   const checked = checkedUrls(urls);
+  const clusterOffset = {};
+  const all = checked.map((url) => serverAt(url, clusterOffset));
   return {
     ...settings,
     renewToken: renewalOf(settings),
-    servers: { all: checked.map(serverAt), keyLeaders: undefined, lacksPage: checked.some(isPath) },
+    servers: { all, keyLeaders: undefined, lacksPage: checked.some(isPath) },
     gathering: undefined,
     joinBatch: undefined,
     admission: newAdmission(),

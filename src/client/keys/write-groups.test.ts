@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { driveUntil } from '../../../test/support/busy-loops.ts';
 import {
   broken,
   type Sent,
@@ -13,7 +14,7 @@ import {
 import { hashEnd } from '../../cluster/hash-ranges.ts';
 import type { ClientOptions, WriteOptions } from '../api.ts';
 import { unbatchedMs } from '../core/servers.ts';
-import { groupCharsMax } from '../core/write-groups.ts';
+import { groupCharsMax, groupRefusalsMax } from '../core/write-groups.ts';
 import { batchLimits, type Group, type Operation } from '../protocol/batch.ts';
 
 const operationsOf = ({ init }: Sent): (Operation | Group)[] =>
@@ -156,3 +157,44 @@ test('a cluster with an earlier release gets no groups for a while', async (t) =
   await puts([{}, {}]);
   assert.equal(shapes(), '.,2 .,. .,.,. .,2');
 });
+
+/** Lets time pass in small steps, so that no attempt times out before its answer is read. */
+function stepped<Result>(t: TestContext, call: Promise<Result>): Promise<Result> {
+  return driveUntil(call, () => nextTurn().then(() => t.mock.timers.tick(5)));
+}
+
+for (const code of [
+  'SERVER_STARTING',
+  'QUEUE_FULL',
+  'NODE_CLOSED',
+  'MEMORY_FULL',
+  'PARTITION_MOVED',
+  'PERMISSION_DENIED',
+])
+  test(`a group keeps its key after ${code} from one node, since another may have run a copy`, async (t) => {
+    const { puts, take } = await informed(t, [refusing(code), answering()]);
+    assert.ok((await stepped(t, puts([{}, {}]))).every(({ status }) => status === 'fulfilled'));
+    const groups = take()
+      .flatMap(operationsOf)
+      .filter(({ op }) => op === 'group');
+    assert.deepEqual(groups, [groups[0], groups[0]]);
+  });
+
+test('a group that is refused again and again for one of its writes is dissolved', async (t) => {
+  const { puts, shapes } = await informed(t, [refusing('PERMISSION_DENIED')]);
+  assert.ok((await stepped(t, puts([{}, {}]))).every(({ status }) => status === 'fulfilled'));
+  assert.equal(shapes(), `.,${'2 '.repeat(groupRefusalsMax)}.,.`);
+});
+
+for (const [refusal, code] of [
+  ['SERVER_CLOSING', 'SERVER_CLOSING'],
+  ['IDEMPOTENCY_KEY_REUSED', 'OUTCOME_UNKNOWN'],
+] as const)
+  test(`a group that only ever gets ${refusal} fails with ${code}, and no write goes on alone`, async (t) => {
+    const { puts } = await informed(t, [refusing(refusal)]);
+    const [, ...grouped] = await stepped(t, puts([{}, {}]));
+    const codes = grouped.map(
+      (each) => each.status === 'rejected' && (each.reason as { code: string }).code,
+    );
+    assert.deepEqual(codes, [code, code]);
+  });

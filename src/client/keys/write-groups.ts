@@ -4,12 +4,12 @@
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import type { Written } from '../api.ts';
 import type { Request } from '../core/attempts.ts';
-import { callServers } from '../core/call-attempts.ts';
 import type { KnownRange } from '../core/key-leaders.ts';
 import { stopwatch } from '../core/runtime.ts';
 import { unbatchedMs } from '../core/servers.ts';
-import { inSession, operationOf, type Write, type Writer, writeAlone } from '../core/sessions.ts';
+import { operationOf, type Write, type Writer, writeAlone } from '../core/sessions.ts';
 import {
+  callAsGroup,
   type GroupKind,
   joinGroup,
   type Limits,
@@ -82,9 +82,7 @@ async function writeTogether(
     },
   });
   try {
-    return await inSession(writer, (key, sequence) =>
-      callServers(writer, requestOf(key, sequence), limits),
-    );
+    return await callAsGroup(writer, requestOf, limits);
   } catch (error) {
     if (keyLeaders && isKommanderError(error, 'UPGRADE_NEEDED'))
       keyLeaders.groupRefusalAgeMs = stopwatch();

@@ -74,6 +74,11 @@ export function isVerdict({ code }: KommanderError): boolean {
   return code === 'CONDITION_FAILED' || code === 'KEY_NOT_FOUND' || code === 'STATE_FULL';
 }
 
+/** Whether a node has refused a request for its date. `details.timeMs` is then the node's time. */
+export function isMisdated({ code, details }: KommanderError): boolean {
+  return code === 'SESSION_EXPIRED' && details.timeMs !== undefined;
+}
+
 export function aborted(signal: AbortSignal, mayHaveCommitted: boolean): KommanderError {
   const cause: unknown = signal.reason;
   return new KommanderError('the call was aborted', { code: 'ABORTED', cause, mayHaveCommitted });

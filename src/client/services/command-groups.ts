@@ -3,9 +3,8 @@
 // cannot write in that partition, and the client resends them one by one.
 
 import { isKommanderError } from '../../base/errors.ts';
-import { callServers } from '../core/call-attempts.ts';
-import { inSession } from '../core/sessions.ts';
 import {
+  callAsGroup,
   type GroupKind,
   groupCharsMax,
   joinGroup,
@@ -61,16 +60,13 @@ async function callTogether(
     );
     return finalResults.includes(undefined) ? undefined : (finalResults as Outcomes<FinalResult>);
   };
+  const requestOf = (idempotencyKey: string, sequence: number) => {
+    const target = { service, fromHash, endHash, rangeVersion };
+    const operation = { op: 'commands', ...target, idempotencyKey, sequence, calls } as const;
+    return new ServiceRequest(remote, operation, fromHash, read);
+  };
   try {
-    return await inSession(writer, (idempotencyKey, sequence) => {
-      const target = { service, fromHash, endHash, rangeVersion };
-      const operation = { op: 'commands', ...target, idempotencyKey, sequence, calls } as const;
-      return callServers(
-        writer,
-        new ServiceRequest(remote, operation, fromHash, read),
-        group.limits,
-      );
-    });
+    return await callAsGroup(writer, requestOf, group.limits);
   } catch (error) {
     // All calls fail, and none is sent again: the command that an administrator had to skip would
     // stop the partition once more.

@@ -19,7 +19,7 @@ import { isKey, keyLengthMax } from '../../../services/service/formats.ts';
 import { valueCall } from '../../../services/service/state-values.ts';
 import { storageOf } from '../../../services/service/store.ts';
 import type { HttpContext, Served } from '../../group.ts';
-import { idempotentWriteOptions } from '../../idempotency.ts';
+import { callerTiming, idempotentWriteOptions } from '../../idempotency.ts';
 import { answerText } from '../../services/admitted-call.ts';
 import { parseJsonInput, plainJson } from '../../services/plain.ts';
 import { parsedWithinBudget } from '../../services/validation-budget.ts';
@@ -61,7 +61,8 @@ export async function callOperation(served: Served, context: HttpContext): Promi
   const method = { ...found, parse: parsedWithinBudget };
   const given = parseJsonInput(utf8Bytes(input));
   if (queries.has(name)) return answerOf({ result: await countedQuery(method, given, { signal }) });
-  const json = await commandCaller(method)(given, idempotentWriteOptions(request, served)).then(
+  const idempotency = idempotentWriteOptions(request, served, callerTiming(context.headers));
+  const json = await commandCaller(method)(given, idempotency).then(
     (result): CallJson => ({ result }),
     (error: unknown): CallJson => {
       if (!isKommanderError(error, 'COMMAND_REFUSED')) throw error;

@@ -10,7 +10,11 @@ import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { errorFields } from '../../../base/http-errors.ts';
 import type { Group, GroupOutcome } from '../../../client/protocol/batch.ts';
 import type { Caller } from '../../../http/caller.ts';
-import { idempotentWriteOptions, scopedOptions } from '../../../http/idempotency.ts';
+import {
+  type CallerTiming,
+  idempotentWriteOptions,
+  scopedOptions,
+} from '../../../http/idempotency.ts';
 import type { RoutedCommit } from '../../../index.ts';
 import { commandEntryType, type KeyValueCommand } from '../store/command.ts';
 import { encodeWrite } from '../store/extended-command.ts';
@@ -24,7 +28,7 @@ export async function writeGroup(
   store: ServedKeys,
   caller: Caller,
   group: Group,
-  callerTimeoutMs: number | undefined,
+  timing: CallerTiming,
 ): Promise<GroupOutcome | { readonly moved: true }> {
   const { node } = store;
   const commands = group.writes.map(commandOf);
@@ -33,7 +37,7 @@ export async function writeGroup(
   const idempotency = scopedOptions(
     caller,
     keys[0] ?? '',
-    idempotentWriteOptions(group, store, callerTimeoutMs),
+    idempotentWriteOptions(group, store, timing),
   );
   const lifetimes = commands.flatMap(({ lifetime }) => lifetime ?? []);
   // Keys that expire need version 2 of the store's state machine.

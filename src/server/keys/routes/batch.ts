@@ -9,7 +9,11 @@ import {
 import { countAs } from '../../../http/batch.ts';
 import type { Fields } from '../../../http/fields.ts';
 import type { BatchOperations, BatchPart, HttpContext } from '../../../http/group.ts';
-import { idempotentWriteOptions, scopedOptions } from '../../../http/idempotency.ts';
+import {
+  type CallerTiming,
+  idempotentWriteOptions,
+  scopedOptions,
+} from '../../../http/idempotency.ts';
 import type { RoutedCommit } from '../../../index.ts';
 import { valueField } from '../watch/events.ts';
 import { writeGroup } from './batch-groups.ts';
@@ -49,34 +53,30 @@ export function keyOperations(store: ServedKeys): BatchOperations {
 async function runGroup(batch: Batch, fields: Fields, part: BatchPart): Promise<OperationOutcome> {
   const group = parseGroup(fields);
   countAs(batch.context, part, group.writes.length);
-  const outcome = await writeGroup(batch.store, batch.context.caller, group, part.timeoutMs);
+  const outcome = await writeGroup(batch.store, batch.context.caller, group, part);
   if ('partition' in outcome) batch.partitionIds.add(outcome.partition);
   return { at: part.position, ...outcome };
 }
 
-async function runOne(
-  batch: Batch,
-  fields: Fields,
-  { position, timeoutMs }: BatchPart,
-): Promise<OperationOutcome> {
+async function runOne(batch: Batch, fields: Fields, part: BatchPart): Promise<OperationOutcome> {
   const operation = parseOperation(fields);
   const { op, key } = operation;
   batch.context.caller.check(op === 'get' ? 'read' : 'write', operation);
   const done = await (op === 'get'
     ? lookUp(batch.store, batch.reads, operation)
-    : write(batch, operation, timeoutMs));
+    : write(batch, operation, part));
   batch.partitionIds.add(done.partitionId);
   return 'stored' in done
-    ? readOutcome(batch, key, done, position)
-    : writeOutcome(key, done, position);
+    ? readOutcome(batch, key, done, part.position)
+    : writeOutcome(key, done, part.position);
 }
 
 function write(
   { store, context }: Batch,
   operation: Operation,
-  callerTimeoutMs: number | undefined,
+  timing: CallerTiming,
 ): Promise<RoutedCommit> {
-  const idempotency = idempotentWriteOptions(operation, store, callerTimeoutMs);
+  const idempotency = idempotentWriteOptions(operation, store, timing);
   return writeKey(
     store,
     commandOf(operation),

@@ -1,0 +1,69 @@
+// The limits on the delay of a request, and the node's watch for its own pauses.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { busyLoop } from '../../test/support/busy-loops.ts';
+import { virtualClock } from '../testing/virtual-clock.ts';
+import { RequestDates, sentMsOf, wakingMs } from './request-dates.ts';
+
+const timeMs = 1_000_000;
+
+function openDates() {
+  const time = virtualClock();
+  const clock = busyLoop(time, () => {});
+  const node = { _timeMs: () => timeMs };
+  const closing = new AbortController().signal;
+  return { time, clock, dates: new RequestDates({ node, clock, sessionMs: 20_000, closing }) };
+}
+
+test('a request is admitted only while its key is certainly remembered', () => {
+  const { dates } = openDates();
+  const refusal = {
+    code: 'SESSION_EXPIRED',
+    details: { reason: 'its date is not current', timeMs },
+  };
+  for (const [keyAgeMs, limitMs] of [
+    [undefined, 5_000],
+    [0, 15_000],
+    [10_000, 5_000],
+  ] as const) {
+    assert.equal(dates.admit(timeMs - limitMs + 1, keyAgeMs), limitMs - 1);
+    assert.throws(() => dates.admit(timeMs - limitMs, keyAgeMs), refusal);
+    assert.equal(dates.admit(timeMs + 5_000, keyAgeMs), 0);
+    assert.throws(() => dates.admit(timeMs + 5_001, keyAgeMs), refusal);
+  }
+});
+
+test('requests without a date are refused only just after a long pause', async () => {
+  const { dates, time, clock } = openDates();
+  const admit = () => dates.admit(undefined, undefined);
+  await time.run(100_000);
+  assert.equal(admit(), 0, 'an idle node has not paused');
+  clock.spend(15_000);
+  assert.equal(admit(), 0, 'a short pause is harmless');
+  clock.spend(15_001);
+  assert.throws(admit, { code: 'SERVER_STARTING', mayHaveCommitted: false });
+  clock.spend(wakingMs - 1);
+  assert.throws(admit, { code: 'SERVER_STARTING' });
+  clock.spend(1);
+  assert.equal(admit(), 0);
+});
+
+test('an answer has the time of the node only if the date was wrong', async () => {
+  const { dates } = openDates();
+  const headersFor = async (sentMs: number) =>
+    (
+      await dates.withCorrection({ 'kommander-sent-ms': `${sentMs}` }, () => ({
+        status: 200,
+        body: '',
+      }))
+    ).headers;
+  assert.equal(await headersFor(timeMs - 1_000), undefined);
+  assert.deepEqual(await headersFor(timeMs + 1_001), { 'kommander-time-ms': timeMs });
+});
+
+test('the date is a whole number, in a header or in a parameter of accept', () => {
+  assert.equal(sentMsOf({ accept: '*/*; kommander-sent-ms=17, text/html' }), 17);
+  assert.equal(sentMsOf({ accept: '*/*;q=0.8' }), undefined);
+  assert.throws(() => sentMsOf({ 'kommander-sent-ms': 'now' }), { code: 'INVALID_ARGUMENT' });
+});
