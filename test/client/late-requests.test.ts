@@ -53,7 +53,7 @@ test('commands and recipes are dated on a WebSocket', async (t) => {
   const { mock } = t.mock.method(WebSocket.prototype, 'send');
   await until(async () => (await service.add()) > 0 && mock.callCount() > 0);
   await served.checkCorrects(() => service.add());
-  await served.checkCorrects(() => client.map('map').set('key', 'value'));
+  await served.checkCorrects(() => client.queue('mails').push('hello'));
 });
 
 test('the writes of the command line are dated', async (t) => {

@@ -1,14 +1,12 @@
 // Stops the one run of a schema once its budget is spent. Until then, the run is like any other.
 // Valibot has a switch that ends a run at its next issue. The other libraries and asynchronous
-// Valibot are broken off by an exception, and the input is then refused as a whole.
+// Valibot are broken off by an exception. The output of a stopped run must not be used.
 
 import { isSchema, type Schema } from '../../services/commands/schema.ts';
 
 export interface SchemaRun {
   /** Once true, it stays so. @param issueCount the issues so far, where they are counted */
   readonly mustStop: (issueCount?: number) => boolean;
-  /** Values were left unchecked, so an output must not be used. */
-  isBrokenOff?: true;
   /** The issues so far, which Zod 3 and ArkType do not return after that. */
   issues?: readonly { readonly expected?: unknown }[] | undefined;
   /** Ends a run of asynchronous Valibot. */
@@ -40,7 +38,6 @@ const links =
   );
 /** A lazy schema may make new parts without end. */
 const partsMax = 1_024;
-const forgivingTypes = /^(union|variant|lazy|date|bigint)$/;
 const stop = new RangeError('the validation was stopped');
 let starting: { readonly root: unknown; readonly run: SchemaRun } | undefined;
 
@@ -68,9 +65,9 @@ export function runStoppably<Result>(
   }
 }
 
-/** Whether this part of Valibot may make its output from issues, and so needs all of them. */
-function mayReadIssues(part: Part, position: number): boolean {
-  return typeof part.fallback === 'function' || part.type === 'lazy' || position === partsMax - 1;
+/** Whether an input may be accepted in spite of an issue in this part of Valibot. */
+function mayForgive(part: Part): boolean {
+  return 'fallback' in part || /^(union|variant|lazy|date|bigint)$/.test(String(part.type));
 }
 
 function partsOf(root: Part): Part[] {
@@ -100,9 +97,7 @@ function wrap<Value>(
 }
 
 function breakOffIfDue(run: SchemaRun | undefined): void {
-  if (!run?.mustStop()) return;
-  run.isBrokenOff = true;
-  throw stop;
+  if (run?.mustStop()) throw stop;
 }
 
 function stepOfZod4(
@@ -126,7 +121,7 @@ function stepOfZod3(this: unknown, check: Check, input: { parent: { common: Cont
   const { common } = input.parent;
   if (starting && starting.root === this && !(runKey in common)) {
     const { run } = starting;
-    if (!run.isBrokenOff) run.issues = common.issues;
+    if (!run.mustStop()) run.issues = common.issues;
     common[runKey] = run;
     // This also reaches the parts that a lazy schema makes anew for each value.
     common.contextualErrorMap ??= (_issue: unknown, { defaultError }: Fields) => {
@@ -146,10 +141,7 @@ function stepOfValibot(this: Part, check: Check, dataset: unknown, config: Conte
   if (!starting || starting.root !== this || runKey in config)
     return check.call(this, dataset, config);
   const { run } = starting;
-  const parts = partsOf(this);
-  const needsAllIssues = parts.some(mayReadIssues);
-  // A valid input has issues too if it has dates as strings, or fails one option of a union.
-  const isCounted = !parts.some((it) => 'fallback' in it || forgivingTypes.test(String(it.type)));
+  const isCounted = !partsOf(this).some(mayForgive);
   let issueCount = 0;
   const failure = Promise.withResolvers();
   // A list that is broken off drops the promises of its items, so they must never reject.
@@ -158,9 +150,7 @@ function stepOfValibot(this: Part, check: Check, dataset: unknown, config: Conte
     ...config,
     [runKey]: run,
     get abortEarly() {
-      if (!run.mustStop(isCounted ? ++issueCount : 0)) return config.abortEarly;
-      if (needsAllIssues) run.isBrokenOff = true;
-      return true;
+      return run.mustStop(isCounted ? ++issueCount : 0) || config.abortEarly;
     },
   });
   return this.async ? Promise.race([result, failure.promise]) : result;
@@ -178,9 +168,9 @@ function runArkType<Result>(root: Part, run: SchemaRun, validate: () => Result):
   const original = owner && Object.getOwnPropertyDescriptor(owner, 'failFast');
   if (!owner || !original?.get) return validate();
   function get(this: Fields): boolean {
-    if (!run.isBrokenOff && run.mustStop(Number(this.errN ?? this.currentErrorCount)))
+    if (!run.issues && run.mustStop(Number(this.errN ?? this.currentErrorCount)))
       run.issues = (this.errors as Context).issues;
-    if (run.issues) breakOffIfDue(run);
+    if (run.issues) throw stop;
     return original?.get?.call(this) === true;
   }
   Reflect.defineProperty(owner, 'failFast', { get });

@@ -22,7 +22,7 @@ const heapBytes = ownHeapLimit();
 /** So few values cannot fill the heap, even if each has a hundred issues. */
 export const wideValuesMin: number = heapBytes / 262_144;
 const stepsPerCheck = 64;
-/** A large heap has room for seconds of issues; in ArkType 2 each costs more than the one before. */
+/** On a large heap, issues would block the node for seconds before they exhaust the budget. */
 export const issuesMax = 10_000;
 
 /** One request may have many narrow inputs, whose asynchronous schemas all run at once. */
@@ -78,7 +78,7 @@ function parsedWatched(operation: Operation, input: unknown): Parsed | Promise<P
     },
   };
   function accept(parsed: Parsed): Parsed {
-    if (run.isBrokenOff) throw lackOfMemory();
+    if (isStopped) throw lackOfMemory();
     return parsed;
   }
   function refuse(error: unknown): never {

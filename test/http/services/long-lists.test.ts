@@ -12,7 +12,6 @@ import { z as z3 } from 'zod/v3';
 import type { Schema } from '../../../src/base/operation-types.ts';
 import { seededRandom } from '../../../src/base/random.ts';
 import { packValue } from '../../../src/client/protocol/values.ts';
-import { runStoppably, type SchemaRun } from '../../../src/http/services/schema-stops.ts';
 import {
   issuesMax,
   parsedWithinBudget,
@@ -166,7 +165,7 @@ test('long and short lists give the same values, with as many conversions for ea
 const [numbers, numbers2] = [type('number[]'), type2('number[]')];
 /** Each of these gives the number of wrong items. */
 const counting: Record<string, Schema> = {
-  arktype: type('unknown[]').pipe((list) => numbers(list).length),
+  arktype: type('unknown[]').pipe((list) => (numbers(list) as type.errors).count),
   arktype2: type2('unknown[]').pipe((list) => numbers2(list).length),
   valibot: v.pipe(
     v.unknown(),
@@ -176,15 +175,10 @@ const counting: Record<string, Schema> = {
 };
 
 for (const [name, input] of Object.entries(counting))
-  test(`a schema of ${name} that reads issues gets all of them, or is broken off`, async () => {
+  test(`a schema of ${name} that reads issues gets all of them`, async () => {
     const list = Array.from({ length: wideValuesMin + 300 }, (_, at) => (at < 300 ? 'wrong' : at));
     const parsed = await parsedWithinBudget({ options: { input } } as never, list);
     assert.equal(parsed.value, 300);
-    const run: SchemaRun = { mustStop: () => true };
-    await Promise.allSettled([
-      (async () => runStoppably(input, run, () => input['~standard'].validate(list)))(),
-    ]);
-    assert.equal(run.isBrokenOff, true);
   });
 
 test('an input with too many issues of ArkType is refused as a whole', () => {

@@ -257,8 +257,8 @@ export interface EventMethods {
     options?: WaitOptions & { readonly limit?: number },
   ): Promise<FailedMessage[]>;
   /**
-   * Runs a failed message or timer again. Resolves with whether there was one. For a timer, it first
-   * waits until that has fired, at most for `timeoutMs`.
+   * Runs a failed message or timer again. Resolves with whether there was one. For a timer, it
+   * first waits until that has fired, at most for `timeoutMs`.
    */
   retryFailedMessage(machine: AnyService, id: string, options?: WaitOptions): Promise<boolean>;
   /** Resolves with whether there was such a message. */
