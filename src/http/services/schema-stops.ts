@@ -1,11 +1,11 @@
-// Stops the one run of a schema once its budget is spent. Until then, the run is like any other.
+// Stops the one run of a schema once its budget is spent. Until then, its output is not affected.
 // Valibot has a switch that ends a run at its next issue. The other libraries and asynchronous
 // Valibot are broken off by an exception. The output of a stopped run must not be used.
 
 import { isSchema, type Schema } from '../../services/commands/schema.ts';
 
 export interface SchemaRun {
-  /** Once true, it stays so. @param issueCount the issues so far, where they are counted */
+  /** Once true, it stays so. Only ArkType gives the number of its issues. */
   readonly mustStop: (issueCount?: number) => boolean;
   /** The issues so far, which Zod 3 and ArkType do not return after that. */
   issues?: readonly { readonly expected?: unknown }[] | undefined;
@@ -141,8 +141,9 @@ function stepOfValibot(this: Part, check: Check, dataset: unknown, config: Conte
   if (!starting || starting.root !== this || runKey in config)
     return check.call(this, dataset, config);
   const { run } = starting;
-  const isCounted = !partsOf(this).some(mayForgive);
-  let issueCount = 0;
+  const parts = partsOf(this);
+  // If any issue refuses the whole input, the first one is enough.
+  const endsAtIssue = parts.length < partsMax && !parts.some(mayForgive);
   const failure = Promise.withResolvers();
   // A list that is broken off drops the promises of its items, so they must never reject.
   run.fail = (error) => new Promise(() => failure.reject(error));
@@ -150,7 +151,7 @@ function stepOfValibot(this: Part, check: Check, dataset: unknown, config: Conte
     ...config,
     [runKey]: run,
     get abortEarly() {
-      return run.mustStop(isCounted ? ++issueCount : 0) || config.abortEarly;
+      return endsAtIssue || run.mustStop() || config.abortEarly;
     },
   });
   return this.async ? Promise.race([result, failure.promise]) : result;

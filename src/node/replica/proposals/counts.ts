@@ -31,7 +31,7 @@ export function fail(partition: Partition, proposal: Proposal, error: KommanderE
 
 /**
  * As `fail`, with an error that states what has become of this very write, and so may deny it: the
- * leader has refused it, the transport has not sent it, or another entry was committed in its place.
+ * leader has refused it, the transport has not sent it, or another entry has taken its place.
  */
 export function failWithOutcome(
   partition: Partition,
