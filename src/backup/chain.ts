@@ -15,7 +15,7 @@
 import { assert, must } from '../base/assert.ts';
 import type { PartitionMap } from '../cluster/partition-map.ts';
 import type { PartitionId } from '../ports/wal.ts';
-import type { LogIndex } from '../raft/types.ts';
+import type { Entry, LogIndex } from '../raft/types.ts';
 import type { TakenCut } from './cuts.ts';
 import { type Expectation, guardedStore } from './destination.ts';
 import {
@@ -57,7 +57,8 @@ export interface Chain {
   readonly expectation: Expectation;
   /** The number of the newest record if that was damaged when the chain was loaded, or else 0. */
   readonly damagedSequence: number;
-  readonly keepMs: number;
+  /** The longest retention period of any member; infinite while that is in doubt. */
+  keepMs: number;
   readonly intervalMs: number;
   /** The uploads of bases. `uploads.unreferenced` are those that no layout refers to yet. */
   readonly uploads: Uploads;
@@ -77,6 +78,8 @@ export interface Chain {
    * cannot be restored, so each new record repeats the `spans` of the one before.
    */
   readonly awaitedUploads: Set<Upload>;
+  /** Fetched entries that belong to later cuts or records, and the bytes of their payloads. */
+  readonly readAhead: { readonly pages: Map<PartitionId, readonly Entry[]>; byteLength: number };
   spans: readonly Span[];
   /** Whether the last span ends with the last cut, so that the next cut may extend that span. */
   isJoined: boolean;
@@ -151,6 +154,7 @@ export async function loadChain(
     tails: new Map(layout && tails.map((tail) => [tail.partitionId, tail])),
     brokenPartitions: new Set(bases.filter(isBroken).map(({ partitionId }) => partitionId)),
     awaitedUploads: new Set(),
+    readAhead: { pages: new Map(), byteLength: 0 },
     spans,
     isJoined:
       record !== undefined && isIntact && spans.at(-1)?.throughSequence === lastCutSequence(record),

@@ -10,6 +10,7 @@ import { doubled } from '../base/backoff.ts';
 import { MalformedBytesError } from '../base/bytes.ts';
 import { type Codec, decode, encode } from '../base/codec.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
+import { timerMsMax } from '../base/option-table.ts';
 import { errorCodeOf, messageOf } from '../base/thrown.ts';
 import type { BackupStore, StoreCall } from '../ports/backup-store.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -38,7 +39,24 @@ export interface OpenCalls {
   count: number;
   /** Since when there has been such a call, and the store has answered none. Monotonic. */
   silentSinceMs: number;
+  /** The transfers that have run out of time, and are being repeated with a longer limit. */
+  slowCount: number;
+  /** The time per byte that the last large write has taken. */
+  writeMsPerByte: number;
 }
+
+/** For a store that was not called yet. */
+export function noCalls(): OpenCalls {
+  return { count: 0, silentSinceMs: 0, slowCount: 0, writeMsPerByte: 0 };
+}
+
+/**
+ * A transfer that runs out of time while the store answers gets twice the time, up to this multiple
+ * of the usual limit. With a minute, 16 MiB then pass a link of 80 kbit/s.
+ */
+export const timeoutFactorMax = 32;
+/** A smaller write that runs out of time is lost, and not slow. */
+const largeWriteBytesMin = 65_536;
 
 /** A store that has answered no call for this long is reported, long before the call times out. */
 export const silenceMsMax = 20_000;
@@ -48,7 +66,9 @@ export function silenceOf(
   opened: Pick<Objects, 'title'> & { readonly calls: OpenCalls },
   nowMs: number,
 ): KommanderError | undefined {
-  const { count, silentSinceMs } = opened.calls;
+  const { count, silentSinceMs, slowCount } = opened.calls;
+  if (slowCount > 0)
+    return storeFailed(opened, 'it answers, but a transfer is slow, and is repeated with more time');
   const isSilent = count > 0 && nowMs - silentSinceMs >= silenceMsMax;
   return isSilent ? storeFailed(opened, unansweredText(silenceMsMax)) : undefined;
 }
@@ -94,7 +114,9 @@ export async function putObject<Value>(
       ? deflateRawSync(plain, fastest)
       : await promisify(deflateRaw)(plain, { ...fastest, chunkSize });
   const bytes = Buffer.concat([magic, checksumOf(name, packed), packed]);
-  if (await callStore(objects, (store, call) => store.putIfAbsent(name, bytes, call))) return true;
+  const put: StoreOperation<boolean> = (store, call) => store.putIfAbsent(name, bytes, call);
+  if (bytes.byteLength >= largeWriteBytesMin) put.transfer = { writtenBytes: bytes.byteLength };
+  if (await callStore(objects, put)) return true;
   // An earlier attempt whose answer was lost may have stored it, so equal bytes count as success.
   return (await callStore(objects, fetchOperation(objects, name)))?.equals(bytes) === true;
 }
@@ -264,7 +286,7 @@ export async function deleteObjects(
 }
 
 function fetchOperation(objects: Objects, name: string): StoreOperation<Buffer | undefined> {
-  return async (store, call) => {
+  const get: StoreOperation<Buffer | undefined> = async (store, call) => {
     const stream = await store.get(name, call);
     if (stream === undefined) return undefined;
     const pieces: Uint8Array[] = [];
@@ -276,9 +298,18 @@ function fetchOperation(objects: Objects, name: string): StoreOperation<Buffer |
     }
     return Buffer.concat(pieces);
   };
+  get.transfer = { writtenBytes: 0 };
+  return get;
 }
 
-type StoreOperation<Result> = (store: BackupStore, call: StoreCall) => Promise<Result>;
+interface StoreOperation<Result> {
+  (store: BackupStore, call: StoreCall): Promise<Result>;
+  /** Present if the call may move so many bytes that its time depends on the link. */
+  transfer?: { readonly writtenBytes: number };
+}
+
+/** A call has run out of time. */
+class Unanswered extends Error {}
 
 /** As `callStore`, but distinguishes one unreadable object from an outage of the whole store. */
 async function readStore<Result>(
@@ -319,7 +350,7 @@ async function callStore<Result>(objects: Objects, work: StoreOperation<Result>)
   const { clock, signal } = objects;
   for (let count = 1; ; count++) {
     try {
-      return await callStoreOnce(objects, work);
+      return await (work.transfer ? transfer(objects, work) : callStoreOnce(objects, work));
     } catch (cause) {
       if (signal.aborted)
         throw new KommanderError('the work on the backup was ended', { code: 'ABORTED', cause });
@@ -328,6 +359,47 @@ async function callStore<Result>(objects: Objects, work: StoreOperation<Result>)
     }
     await pause(clock, doubled(retryPauseMs.min, count - 1, retryPauseMs.max), { signal });
   }
+}
+
+/**
+ * One attempt at a call that moves an object. No fixed limit tells a slow link from a store that
+ * hangs, but a small read does. So after a timeout, the call is repeated with twice the time for as
+ * long as the store answers such a read.
+ */
+async function transfer<Result>(objects: Objects, work: StoreOperation<Result>): Promise<Result> {
+  const { clock, calls = noCalls() } = objects;
+  const writtenBytes = work.transfer?.writtenBytes ?? 0;
+  const timeoutMsMax = Math.min(timeoutFactorMax * objects.timeoutMs, timerMsMax);
+  // On a link that is known to be slow, an attempt with the usual limit would only waste it.
+  const expectedMs = Math.ceil(2 * writtenBytes * calls.writeMsPerByte);
+  let timeoutMs = Math.min(Math.max(objects.timeoutMs, expectedMs), timeoutMsMax);
+  let isSlow = false;
+  try {
+    for (; ; timeoutMs = Math.min(2 * timeoutMs, timeoutMsMax)) {
+      const startMs = clock.monotonicMs();
+      try {
+        const result = await callStoreOnce({ ...objects, timeoutMs }, work);
+        if (writtenBytes > 0) calls.writeMsPerByte = (clock.monotonicMs() - startMs) / writtenBytes;
+        return result;
+      } catch (error) {
+        const mayBeSlow = error instanceof Unanswered && timeoutMs < timeoutMsMax;
+        if (!mayBeSlow || !(await isAnswering(objects))) throw error;
+      }
+      if (!isSlow) calls.slowCount += 1;
+      isSlow = true;
+    }
+  } finally {
+    if (isSlow) calls.slowCount -= 1;
+  }
+}
+
+/** Asks for record 0, which no backup has. */
+function isAnswering(objects: Objects): Promise<boolean> {
+  const impatient = { ...objects, timeoutMs: Math.min(objects.timeoutMs, silenceMsMax) };
+  return callStoreOnce(impatient, fetchOperation(objects, recordName(0))).then(
+    () => true,
+    () => false,
+  );
 }
 
 async function callStoreOnce<Result>(
@@ -340,7 +412,7 @@ async function callStoreOnce<Result>(
   const call = new AbortController();
   const { promise: interrupted, reject } = Promise.withResolvers<never>();
   const end = (): void => {
-    reject(new Error(unansweredText(timeoutMs)));
+    reject(new Unanswered(unansweredText(timeoutMs)));
     call.abort();
   };
   const timer = clock.setTimer(timeoutMs, end);

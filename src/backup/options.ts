@@ -1,6 +1,6 @@
 // Checks the option `backup`, and makes its store.
 
-import { millisecondsIn } from '../base/durations.ts';
+import { millisecondsIn, periodText, unitlessSuffix } from '../base/durations.ts';
 import { invalidOption } from '../base/errors.ts';
 import { type OptionTable, settingsOf, type TestRule } from '../base/option-table.ts';
 import {
@@ -11,11 +11,13 @@ import {
   isBackupLocation,
 } from '../ports/backup-store.ts';
 import type { Clock } from '../ports/clock.ts';
-import type { OpenCalls } from './objects.ts';
+import { noCalls, type OpenCalls } from './objects.ts';
 import { type OpenedStore, openStore } from './stores/open.ts';
 
 export interface BackupSettings extends OpenedStore {
   readonly keepMs: number;
+  /** Why `keep` may have been meant otherwise. Nothing is deleted then. */
+  readonly keepAmbiguity?: string | undefined;
   /** The time between two recovery points while there are writes. */
   readonly intervalMs: number;
   readonly heldBytesMax: number;
@@ -45,7 +47,7 @@ const backupOptionTable: OptionTable<Checked> = {
   to: locationRule,
   keep: {
     expected: "a time from '10s' to '3650d', with the unit s, m, h or d, or in milliseconds",
-    accepts: (keep) => millisecondsOf(keep) >= keepMs.min && millisecondsOf(keep) <= keepMs.max,
+    accepts: (keep) => keepMsOf(keep) >= keepMs.min && keepMsOf(keep) <= keepMs.max,
     byDefault: '7d',
   },
   interval: {
@@ -72,12 +74,25 @@ export async function backupSettings(given: BackupOptions, clock: Clock): Promis
   const opened = await openStore({ location, access, option: 'backup.to', clock });
   return {
     ...opened,
-    keepMs: millisecondsOf(keep),
+    keepMs: keepMsOf(keep),
+    keepAmbiguity: ambiguityOf(keep),
     intervalMs: Math.round(millisecondsOf(interval)),
     heldBytesMax,
     timeoutMs: Number(access.timeoutMs),
-    calls: { count: 0, silentSinceMs: 0 },
+    calls: noCalls(),
   };
+}
+
+function keepMsOf(keep: unknown): number {
+  return millisecondsOf(typeof keep === 'string' ? keep.replace(unitlessSuffix, 's') : keep);
+}
+
+function ambiguityOf(keep: string | number): string | undefined {
+  if (typeof keep !== 'string') return undefined;
+  const reading = `keep is ${keep}, which reads as ${periodText(keepMsOf(keep))}`;
+  if (keep.endsWith(unitlessSuffix)) return `${reading}, but may mean days or hours`;
+  // After a longer unit, as in `1H30M`, it can only mean minutes.
+  return /^[\d.]+ ?M(?![a-zA-Z])/.test(keep) ? `${reading}, but M may mean months` : undefined;
 }
 
 function millisecondsOf(time: unknown): number {

@@ -6,7 +6,7 @@ import type { Clock, Timestamp } from '../ports/clock.ts';
 import type { Observer } from '../ports/observer.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { Entry, LogIndex } from '../raft/types.ts';
-import type { BaseContent, Position } from './format.ts';
+import type { Base, BaseContent, Position } from './format.ts';
 import type { Cut, Memory } from './memory.ts';
 
 /** The indexes are those of the stored log. */
@@ -28,6 +28,8 @@ export interface WantedBase {
 export interface HeldBase extends Position {
   readonly content: BaseContent;
   readonly machineVersion: number;
+  /** Becomes a part of the base's name, for `isOutdated`. It ends with a hyphen. */
+  readonly sourceTag?: string;
   readonly chunks: () => AsyncIterable<{ readonly bytes: Uint8Array }>;
   /** Must be called exactly once. */
   readonly release: () => void;
@@ -56,6 +58,13 @@ export interface Origin {
    * Whether a name ends with the `uniqueSuffix()` of a directory that this cluster does not know.
    */
   isForeignName(name: string): boolean;
+  /**
+   * Exchanges with the running members what each knows of retention periods and repaired states.
+   * @returns the longest retention period of any member; infinite if one is unknown or ambiguous
+   */
+  surveyMembers(): Promise<number>;
+  /** Whether the base may have a state that the cluster has discarded since. */
+  isOutdated(base: Base): boolean;
   /** The versions of the partitions of services, as far as any member reports them. */
   versions(signal: AbortSignal): Promise<ReadonlyMap<PartitionId, ServiceVersion>>;
   /** The position of partition 0, the system partition. */

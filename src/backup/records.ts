@@ -16,7 +16,7 @@ import { crc32 } from 'node:zlib';
 import { assert, must } from '../base/assert.ts';
 import { encodeRuns } from '../ports/run.ts';
 import type { PartitionId } from '../ports/wal.ts';
-import { type Entry, payloadOf } from '../raft/types.ts';
+import { type Entry, type LogIndex, payloadBytesOf, payloadOf } from '../raft/types.ts';
 import { timestampWallMs } from '../time/timestamp.ts';
 import {
   type Chain,
@@ -35,6 +35,10 @@ export const recordLimits = {
   /** A record ends after this many bytes of entries, if need be without a cut. */
   bytes: 16_777_216,
   cutsMax: 256,
+  /** The partitions whose entries are fetched at a time, one page each. */
+  fetchesMax: 32,
+  /** Fetched entries that wait for a later cut. Any beyond this are fetched again. */
+  readAheadBytesMax: 16_777_216,
   /**
    * A base is renewed (replaced by a newer copy) when its tail has twice its size, but not before
    * the tail has this many bytes.
@@ -50,11 +54,15 @@ export const recordLimits = {
 /** The pause in renewing bases after a renewal has failed, for example because a disk is full. */
 const renewalPauseMs = 60_000;
 
-/** Takes waiting cuts until the record is full, or needs another layout. */
+/**
+ * Takes waiting cuts until the record is full, or needs another layout. Cuts that arrive meanwhile
+ * wait for the next record, or slow fetches would put off the write again and again.
+ */
 export async function draftRecord(chain: Chain, cuts: Cuts): Promise<RecordDraft> {
   const draft: RecordDraft = { sequence: nextSequence(chain), cuts: [], logs: [], byteLength: 0 };
   applyFinishedUploads(chain);
-  for (let cut = cuts.unwritten[0]; cut !== undefined; cut = cuts.unwritten[0]) {
+  const waitingCuts = new Set(cuts.unwritten.slice(0, recordLimits.cutsMax));
+  for (let cut = cuts.unwritten[0]; cut && waitingCuts.has(cut); cut = cuts.unwritten[0]) {
     if (isBehind(chain, cut)) {
       // The previous shipper (the node that wrote the backup) has already stored more than this
       // cut, so drop it. If it was the last cut, a new one must be taken.
@@ -76,11 +84,12 @@ export async function draftRecord(chain: Chain, cuts: Cuts): Promise<RecordDraft
       continue;
     }
     if (!hasContent) adoptLayout(chain, cut, neededUploads);
-    if ((await tryAddEntries(chain, draft, cut)) && chain.brokenPartitions.size === 0) {
+    const lastCut = [...waitingCuts].findLast(({ map }) => map.version === chain.map?.version) ?? cut;
+    if ((await tryAddEntries(chain, draft, { cut, lastCut })) && chain.brokenPartitions.size === 0) {
       addCut(chain, draft, { cut, timeMs });
       dequeue(cuts, cut);
     }
-    if (draft.byteLength >= recordLimits.bytes || draft.cuts.length >= recordLimits.cutsMax) break;
+    if (isFull(draft)) break;
   }
   return draft;
 }
@@ -169,6 +178,8 @@ function adoptLayout(chain: Chain, cut: TakenCut, neededUploads: readonly Upload
   if (map.version !== chain.map?.version) {
     chain.map = map;
     chain.layoutName = undefined;
+    chain.readAhead.pages.clear();
+    chain.readAhead.byteLength = 0;
     for (const id of chain.bases.keys()) {
       if (map.entries.has(id)) continue;
       for (const each of [chain.bases, chain.tails, chain.brokenPartitions]) each.delete(id);
@@ -269,6 +280,17 @@ function mayRenew(chain: Chain): boolean {
   );
 }
 
+/** Renews the bases that `isOutdated` chooses. It must be called repeatedly, until none is left. */
+export function renewOutdated(chain: Chain, cuts: Cuts, isOutdated: (base: Base) => boolean): void {
+  for (const base of chain.bases.values()) {
+    // Renewing a base that is a log gains nothing: a new copy is replayed from the same beginning.
+    if (base.content.kind === 'log' || !isOutdated(base)) continue;
+    const state = tryRenewBase(chain, base.partitionId)?.state;
+    // Only a cut puts a finished upload into the backup, and an idle cluster would take no cut.
+    if (state !== undefined && state !== 'holding' && state !== 'uploading') forceNextCut(cuts);
+  }
+}
+
 /** The upload that renews a partition's base, begun now if allowed. A later cut starts using it. */
 export function tryRenewBase(chain: Chain, partitionId: PartitionId): Upload | undefined {
   const { lastCut, uploads } = chain;
@@ -278,26 +300,70 @@ export function tryRenewBase(chain: Chain, partitionId: PartitionId): Upload | u
   return runningUpload ?? (mayRenew(chain) ? beginUpload(chain, lastCut, partitionId) : undefined);
 }
 
+function isFull({ byteLength }: RecordDraft): boolean {
+  return byteLength >= recordLimits.bytes;
+}
+
 /**
- * Adds the entries up to the cut. A partition whose entries are lost becomes `brokenPartitions`.
+ * Adds the entries up to the cut. Other nodes may have them, so several partitions are fetched at a
+ * time, and each fetch also brings what the cuts up to `lastCut` need.
  *
  * @returns false if the record is full
  */
-async function tryAddEntries(chain: Chain, draft: RecordDraft, cut: TakenCut): Promise<boolean> {
-  const { origin, objects } = chain;
-  for (const [partitionId, throughIndex] of cut.indexes) {
-    const afterIndex = shippedIndex(chain, partitionId);
-    if (afterIndex === throughIndex) continue;
-    const range = { partitionId, afterIndex, throughIndex };
-    for await (const entries of origin.entries(range, objects.signal)) {
-      addEntries(chain, draft, { partitionId, entries });
-      if (draft.byteLength >= recordLimits.bytes) return false;
+async function tryAddEntries(
+  chain: Chain,
+  draft: RecordDraft,
+  { cut, lastCut }: { readonly cut: TakenCut; readonly lastCut: TakenCut },
+): Promise<boolean> {
+  const lacking = [...cut.indexes].filter(([id, index]) => shippedIndex(chain, id) !== index);
+  const remaining = lacking.values();
+  const work = async (): Promise<void> => {
+    for (const [partitionId, cutIndex] of remaining) {
+      if (isFull(draft)) return;
+      const aheadIndex = Math.max(cutIndex, lastCut.indexes.get(partitionId) ?? 0);
+      await addPartition(chain, draft, { partitionId, cutIndex, aheadIndex });
     }
-    if (shippedIndex(chain, partitionId) === throughIndex) continue;
-    origin.observe({ level: 'warn', name: 'backup-gap', fields: { partitionId, afterIndex } });
-    chain.brokenPartitions.add(partitionId);
-  }
-  return true;
+  };
+  const workerCount = Math.min(lacking.length, recordLimits.fetchesMax);
+  await Promise.all(Array.from({ length: workerCount }, work));
+  return !isFull(draft);
+}
+
+/**
+ * Adds a partition's entries up to `cutIndex`, or until the record is full. If they are lost, the
+ * partition joins `brokenPartitions`.
+ */
+async function addPartition(
+  chain: Chain,
+  draft: RecordDraft,
+  wanted: Record<'cutIndex' | 'aheadIndex', LogIndex> & { readonly partitionId: PartitionId },
+): Promise<void> {
+  const { origin, objects, readAhead } = chain;
+  const { partitionId, cutIndex, aheadIndex: throughIndex } = wanted;
+  /** @returns whether another page is needed */
+  const addPage = (page: readonly Entry[]): boolean => {
+    const entries = isFull(draft) ? [] : page.filter(({ index }) => index <= cutIndex);
+    if (entries.length > 0) addEntries(chain, draft, { partitionId, entries });
+    const rest = page.slice(entries.length);
+    const byteLength = readAhead.byteLength + payloadBytesOf(rest);
+    if (rest.length > 0 && byteLength <= recordLimits.readAheadBytesMax) {
+      readAhead.pages.set(partitionId, rest);
+      readAhead.byteLength = byteLength;
+    }
+    return !isFull(draft) && shippedIndex(chain, partitionId) < cutIndex;
+  };
+  const keptPage = readAhead.pages.get(partitionId) ?? [];
+  readAhead.pages.delete(partitionId);
+  readAhead.byteLength -= payloadBytesOf(keptPage);
+  assert(readAhead.byteLength >= 0, 'every kept page is counted');
+  // A new base may have moved the end of the partition since the page was fetched.
+  const isNext = keptPage[0]?.index === shippedIndex(chain, partitionId) + 1;
+  if (isNext && !addPage(keptPage)) return;
+  const afterIndex = shippedIndex(chain, partitionId);
+  for await (const page of origin.entries({ partitionId, afterIndex, throughIndex }, objects.signal))
+    if (!addPage(page)) return;
+  origin.observe({ level: 'warn', name: 'backup-gap', fields: { partitionId, afterIndex } });
+  chain.brokenPartitions.add(partitionId);
 }
 
 function addEntries(

@@ -26,7 +26,7 @@ import { damagedObject, listedOnce, type Objects } from './objects.ts';
 import type { BackupSettings } from './options.ts';
 import type { Origin } from './origin.ts';
 import { checkMayBegin, checkOwnership } from './ownership.ts';
-import { beginNeededUploads, draftRecord, hasEndedUpload, isRenewalDue } from './records.ts';
+import { beginNeededUploads, draftRecord, hasEndedUpload, isRenewalDue, renewOutdated } from './records.ts';
 import { noFindings } from './restorable-times.ts';
 import { freeSpace, runMaintenance } from './upkeep.ts';
 import { keepProbing, keepVerifying, type Reporting } from './verification.ts';
@@ -110,6 +110,7 @@ const stuckMsMax = 10_000;
  */
 const wholeListingPauseMs = 3_600_000;
 const versionsIntervalMs = 2_000;
+const surveyIntervalMs = 2_000;
 
 /** Begins to ship. No failure ends a shipper: it reports the failure, and tries again. */
 export function startShipper(origin: Origin, settings: BackupSettings): Shipper {
@@ -246,8 +247,13 @@ async function ship(
   const { keepMs, intervalMs } = shipping.settings;
   // Ask the other members what they remember before reading the store. In this order, every record
   // that a member remembers is already in the store when it is read.
-  const gathered = await origin.localState.mergeFromPeers();
+  const [gathered, longestKeepMs] = await Promise.all([
+    origin.localState.mergeFromPeers(),
+    origin.surveyMembers(),
+  ]);
   const chain = await loadChain({ origin, objects, keepMs, intervalMs }, () => wake(shipping));
+  chain.keepMs = Math.max(keepMs, longestKeepMs);
+  keepSurveying(shipping, chain).catch(fail);
   await takeOver(shipping, chain, gathered);
   shipping.chain = chain;
   // A background loop could not read an object. Check again whether the newest recovery point
@@ -261,7 +267,7 @@ async function ship(
     );
   };
   // Deletes what is older than the retention period, and merges old records.
-  void runMaintenance(chain, onSuspect);
+  void runMaintenance(chain, onSuspect, keepMs);
   const reporting = (work: 'verify' | 'probe'): Reporting => ({
     onSuspect,
     onRead: (error) => objects.signal.aborted || noteRead(shipping, work, error),
@@ -398,6 +404,17 @@ async function keepRenewing({ origin, cuts }: Shipping, chain: Chain): Promise<v
   const { signal } = chain.objects;
   for (; !signal.aborted; await pause(origin.clock, sleepMsMax, { signal }))
     if (cuts.unwritten.length === 0 && isRenewalDue(chain)) forceNextCut(cuts);
+}
+
+/** Follows the members' retention periods, and replaces the bases of states that were repaired. */
+async function keepSurveying({ origin, settings, cuts }: Shipping, chain: Chain): Promise<void> {
+  const { signal } = chain.objects;
+  for (;;) {
+    await pause(origin.clock, surveyIntervalMs, { signal });
+    if (signal.aborted) return;
+    chain.keepMs = Math.max(settings.keepMs, await origin.surveyMembers());
+    if (!signal.aborted) renewOutdated(chain, cuts, origin.isOutdated);
+  }
 }
 
 /**

@@ -25,16 +25,18 @@ const attemptsMax = 3;
  * Runs until the signal of the chain's objects is aborted, and never rejects.
  *
  * @param onMissing is called with the name of a lost object that the newest recovery point needs
+ * @param ownKeepMs sets the pace of the sweeps, because `chain.keepMs` may be infinite for a while
  */
 export async function runMaintenance(
   chain: Chain,
   onMissing: (name: string) => void,
+  ownKeepMs: number = chain.keepMs,
 ): Promise<void> {
-  const { origin, keepMs } = chain;
+  const { origin } = chain;
   const { clock, signal } = chain.objects;
   const objects = withFewAttempts(chain);
   const merging = newMerging(objects, (error) => warn(chain, 'backup-not-merged', error));
-  const sweepMs = Math.min(sweepMsMax, keepMs / 8);
+  const sweepMs = Math.min(sweepMsMax, ownKeepMs / 8);
   const sweep = async (head: Head): Promise<void> => {
     // This comes first, so that bases (the full copies of the partitions) are renewed even in a
     // store that refuses to delete.
@@ -62,6 +64,7 @@ export async function runMaintenance(
   };
   const pauseMs = Math.min(sweepMs, mergeLimits.graceMs);
   let sweepAtMs = clock.monotonicMs();
+  let sweptKeepMs = chain.keepMs;
   /**
    * Whether the last sweep has set `retentionFloor` while none was pending. If no record has
    * applied it by the next iteration, the store may be full, so the next sweep runs early.
@@ -70,7 +73,10 @@ export async function runMaintenance(
   for (; !signal.aborted; await pause(clock, pauseMs, { signal })) {
     if (chain.head === undefined) continue;
     const wasFloorPending = chain.retentionFloor !== undefined;
-    if (clock.monotonicMs() >= sweepAtMs || (isFloorNew && wasFloorPending)) {
+    // A shorter period is how an operator frees a full store, so it must not wait for an hour.
+    const isDue = clock.monotonicMs() >= sweepAtMs || chain.keepMs < sweptKeepMs;
+    sweptKeepMs = chain.keepMs;
+    if (isDue || (isFloorNew && wasFloorPending)) {
       sweepAtMs = clock.monotonicMs() + sweepMs;
       await loggingFailure(chain, 'backup-not-swept', sweep(chain.head));
       isFloorNew = !wasFloorPending && chain.retentionFloor !== undefined;

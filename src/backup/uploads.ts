@@ -83,10 +83,10 @@ export function findOrBeginUpload(uploads: Uploads, wanted: WantedUpload): Uploa
     upload.state = copy === undefined ? 'gone' : 'uploading';
     if (copy === undefined) return;
     if (copy.index < index) uploads.unreachedIndexes.set(partitionId, index);
-    const { chunks: _, release, ...metadata } = copy;
+    const { chunks: _, release, sourceTag = '', ...metadata } = copy;
     const name = stateName(
       wanted.sequence,
-      `p${partitionId}-${runtimePart(origin.runtime)}${origin.uniqueSuffix()}`,
+      `p${partitionId}-${runtimePart(origin.runtime)}${sourceTag}${origin.uniqueSuffix()}`,
     );
     const sizes = { pieceCount: 0, byteLength: 0 };
     const base = { ...metadata, partitionId, rangeVersion, name, ...sizes };

@@ -10,13 +10,13 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { PartitionId } from '../ports/wal.ts';
 import type { Chain, Head } from './chain.ts';
-import { type Cuts, forceNextCut } from './cuts.ts';
+import type { Cuts } from './cuts.ts';
 import { type Base, layoutCodec } from './format.ts';
 import type { VersionNeed } from './memory.ts';
 import { getObject, unlessDamaged } from './objects.ts';
 import type { ServiceVersion } from './origin.ts';
 import { RecordReader } from './record-reader.ts';
-import { tryRenewBase } from './records.ts';
+import { renewOutdated } from './records.ts';
 
 type Services = ReadonlyMap<PartitionId, ServiceVersion>;
 
@@ -39,22 +39,15 @@ export async function reviewVersions(
   const { origin, objects } = chain;
   const services = await origin.versions(objects.signal);
   objects.signal.throwIfAborted();
-  renewOutdated(chain, cuts, services);
+  renewOutdated(
+    chain,
+    cuts,
+    ({ partitionId, machineVersion }) => machineVersion < (services.get(partitionId)?.version ?? 0),
+  );
   const needs = await needsOf(chain, services, knownBases);
   objects.signal.throwIfAborted();
   if (!isDeepStrictEqual(needs, origin.localState.summary().needs))
     origin.localState.updateSummary({ needs });
-}
-
-function renewOutdated(chain: Chain, cuts: Cuts, services: Services): void {
-  for (const { partitionId, machineVersion, content } of chain.bases.values()) {
-    // Renewing a base that is a log gains nothing: a new copy is replayed from the same beginning.
-    if (content.kind === 'log' || machineVersion >= (services.get(partitionId)?.version ?? 0))
-      continue;
-    const state = tryRenewBase(chain, partitionId)?.state;
-    // Only a cut puts a finished upload into the backup, and an idle cluster would take no cut.
-    if (state !== undefined && state !== 'holding' && state !== 'uploading') forceNextCut(cuts);
-  }
 }
 
 /** Undefined if no cut is listed, or the store does not tell. */

@@ -36,3 +36,21 @@ export function times(decimal: string, factor: number): number {
   const [whole = '', fraction = ''] = decimal.split('.');
   return (Number(whole + fraction) * factor) / 10 ** fraction.length;
 }
+
+/**
+ * The server appends this to a bare number of seconds that may have been meant in a longer unit,
+ * and so passes its doubt on with the option `backup.keep`.
+ */
+export const unitlessSuffix = ' without a unit';
+
+/** A period in whole words, exact to the second: `1 day 12 hours`. */
+export function periodText(periodMs: number): string {
+  const units = { day: 86_400_000, hour: 3_600_000, minute: 60_000, second: 1_000 };
+  let restMs = periodMs;
+  const parts = Object.entries(units).flatMap(([name, unitMs]) => {
+    const count = Math.floor(restMs / unitMs);
+    restMs -= count * unitMs;
+    return count === 0 ? [] : `${count} ${name}${count === 1 ? '' : 's'}`;
+  });
+  return parts.join(' ');
+}

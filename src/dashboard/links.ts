@@ -25,6 +25,7 @@ const workflows: Link = {
 };
 
 const fixedLinks: Partial<Record<FindingCause, Link>> = {
+  'backup-keep-unclear': { section: 'backup', href: hrefOf(['backup']), text: 'Show the backup' },
   'backup-damaged': { section: 'backup', href: hrefOf(['backup']), text: 'Show the backup' },
   'backup-behind': { section: 'backup', href: hrefOf(['backup']), text: 'Show the backup' },
   'jobs-failed': queues,

@@ -3,7 +3,9 @@
 
 import { must } from '../base/assert.ts';
 import { invalidOption, isKommanderError } from '../base/errors.ts';
+import { exitProcess } from '../ports/thread-pool.ts';
 import { announceReady, inputEnd, lastingExitCodes, ownPosition } from '../supervisor/index.ts';
+import { systemClock } from '../time/system-clock.ts';
 import type { DerivedOptions, NodeMain } from './nodes.ts';
 
 const [, , url = '', json = ''] = process.argv;
@@ -22,10 +24,10 @@ try {
     await stopped;
     await opened.close();
   }
-  process.exit(0);
+  await exitProcess(systemClock, 0);
 } catch (error) {
   console.error(`kommander ${options.nodeId}`, error);
-  process.exit(exitCodeOf(error));
+  await exitProcess(systemClock, exitCodeOf(error));
 }
 
 async function open(): ReturnType<NodeMain> {

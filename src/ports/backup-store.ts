@@ -84,7 +84,11 @@ export interface BackupAccess {
 export interface BackupOptions extends BackupAccess {
   /** A destination that all nodes reach, and that no other cluster uses. */
   readonly to: BackupLocation;
-  /** How far back a restore can go: `'36h'`, `'30d'`, or milliseconds. Default: `'7d'`. */
+  /**
+   * How far back a restore can go: `'36h'`, `'30d'`, or milliseconds. The longest period of any
+   * member counts. With `'6M'`, which may mean minutes or months, nothing is deleted. Default:
+   * `'7d'`.
+   */
   readonly keep?: string | number | undefined;
   /**
    * The time between two recovery points, from `'1s'` to `'10m'`. A longer one needs fewer

@@ -97,6 +97,8 @@ export function originOf(script: Omit<Script, 'clock'> & { readonly clock: Clock
     observe: ({ name }) => void told.push(name),
     uniqueSuffix: () => String(++script.nameCount),
     isForeignName: () => false,
+    surveyMembers: async () => 0,
+    isOutdated: () => false,
     versions: async () => new Map(),
     mayMerge: () => script.mayMerge,
     systemPosition: () => ({ index: 1, term: 1, timestamp: now(), gaps: [] }),

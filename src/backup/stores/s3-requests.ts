@@ -13,6 +13,7 @@ import { backoffMs, pause } from '../../ports/pauses.ts';
 import { drawSeed } from '../../time/seed.ts';
 import type { S3Address } from './s3-address.ts';
 import { isTransientFailure, refusalText, type S3Answer } from './s3-answers.ts';
+import { sharedLookup } from './s3-lookups.ts';
 import { type Dialect, signed } from './s3-signature.ts';
 
 /** Attempts of one request. */
@@ -103,6 +104,7 @@ async function send(
   const sent = (url.protocol === 'https:' ? https : http).request(url, {
     method,
     signal,
+    lookup: sharedLookup,
     timeout: silenceMsMax,
     headers: { ...headers, ...(body && { 'content-length': body.byteLength }) },
   });

@@ -3,6 +3,7 @@
 
 import type { Command } from 'commander';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
+import { exitProcess } from '../../ports/thread-pool.ts';
 import { readServeOptions, type ServeOptions } from '../../server/options/serve.ts';
 import { configOption, serveOptionTable } from '../../server/options/serve-table.ts';
 import { importOwn } from '../../server/own-modules.ts';
@@ -85,7 +86,8 @@ export function addServeCommand(program: Command, entryFile: string): void {
     }
     const { runServe } = await importOwn(() => import('../../server/serve/serve.ts'));
     // The server's listeners (signals, standard input) must not keep a failed process alive.
-    process.exit(
+    await exitProcess(
+      systemClock,
       await runServe(options, sources, isJson(command)).catch((error: unknown) =>
         reportFailedStart(command, options, error),
       ),

@@ -93,13 +93,14 @@ export function lagText({ time }: RestoreResult, atMs: number | undefined): stri
 /** For the status of a node, whose JSON has `null` for what is unknown. */
 export function backupLines(backup: Wire<BackupStatus> | undefined): string[] {
   if (backup === undefined) return [];
-  const { to, ageMs, newestCutMs, failure, loss } = backup;
+  const { to, keep, ageMs, newestCutMs, failure, loss } = backup;
   const cut = newestCutMs
     ? `newest recovery point ${new Date(newestCutMs).toISOString()}`
     : `no recovery point ${failure ? 'is known to be intact' : 'yet'}`;
   const line = `backup: ${to}, ${cut}, at most ${durationText(ageMs)} behind`;
   return [
     line,
+    ...(keep ? [`the backup keeps ${keep}`] : []),
     ...(failure ? [`the backup waits: ${failure}`] : []),
     ...(loss
       ? [`the backup is damaged, and some recovery points cannot be restored: ${loss}`]

@@ -77,10 +77,12 @@ function conditionOf(backup: BackupStatus, tone: 'critical' | 'warning' | undefi
     : statusBadge('info', 'no recovery point yet');
 }
 
-function statusView({ to, shipper, ageMs, newestCutMs, heldBytes }: BackupStatus): TemplateResult {
+function statusView(backup: BackupStatus): TemplateResult {
+  const { to, keep, shipper, ageMs, newestCutMs, heldBytes } = backup;
   return factList({
     'Behind by at most': formatAge(ageMs),
     'Newest recovery point': newestCutMs ? relativeTime(newestCutMs) : '–',
+    Keeps: keep ?? '–',
     'Written by': shipper ? nodeName(shipper) : '–',
     'Log held for it': formatBytes(heldBytes),
     Destination: html`<samp>${to}</samp>`,

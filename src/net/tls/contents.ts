@@ -7,6 +7,7 @@ import { createSecureContext, type SecureContext } from 'node:tls';
 import { KommanderError } from '../../base/errors.ts';
 import { isError, isSystemError } from '../../base/thrown.ts';
 import { decodePemFile } from '../../base/written-text.ts';
+import { inCredentialsThread } from '../../ports/thread-pool.ts';
 import type { TlsFiles } from '../../ports/tls-files.ts';
 import type { Chain } from './signers.ts';
 
@@ -92,7 +93,9 @@ export async function stampOf(files: WatchedFiles): Promise<string | undefined> 
   const { certificateFile, keyFile, caFile, nodesCaFile } = files;
   const paths = [certificateFile, keyFile, caFile, nodesCaFile].flatMap((path) => path ?? []);
   try {
-    const found = await Promise.all(paths.map((path) => stat(path, { bigint: true })));
+    const found = await Promise.all(
+      paths.map((path) => inCredentialsThread(() => stat(path, { bigint: true }))),
+    );
     return found
       .map(({ dev, ino, size, mtimeNs, ctimeNs }) => [dev, ino, size, mtimeNs, ctimeNs].join())
       .join(' ');
@@ -111,9 +114,9 @@ export async function certificatesIn(option: FileOption, path: string): Promise<
 
 async function textOf(option: FileOption, path: string): Promise<string> {
   try {
-    const { size } = await stat(path);
+    const { size } = await inCredentialsThread(() => stat(path));
     if (size > fileBytesMax) throw invalid(option, `${path} is larger than ${fileBytesMax} bytes`);
-    return decodePemFile(await readFile(path));
+    return decodePemFile(await inCredentialsThread(() => readFile(path)));
   } catch (error) {
     if (!isSystemError(error)) throw error;
     throw invalid(option, `${path} cannot be read: ${error.message}`, error);

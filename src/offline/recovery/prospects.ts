@@ -98,6 +98,9 @@ function outcomeWithoutLog(
 export function isRangeUncertain(history: History, stage: Stage): boolean {
   const { replica, version, isClosed, throughIndex } = stage;
   if (version > 0 && rangeOf(history, stage) === undefined) return true;
+  // The lost entries may have had the split or merge.
+  const newestVersion = history.newestMap.entries.get(replica.partitionId)?.rangeVersion ?? 0;
+  if (mayStoreHaveLostEntries(stage) && newestVersion > version) return true;
   // A committed split or merge follows this stage. A state machine's own store, or a snapshot of
   // it, may already have applied that step.
   return (
@@ -154,6 +157,11 @@ function isInMachineStore({ descriptor }: Replica): boolean {
     !isBorrowed(descriptor) &&
     partOf(descriptor, machinePart) === undefined
   );
+}
+
+/** Whether the plan names the survivor's store, although the end of its log may be lost. */
+export function mayStoreHaveLostEntries({ replica }: Stage): boolean {
+  return isInMachineStore(replica) && (replica.isTruncated || replica.isSuspect);
 }
 
 /** Something that the operator must know about these partitions. */
@@ -219,4 +227,6 @@ function* remarksOn(history: History, { partitionId, stage }: Chosen): Generator
     yield `the entries up to the checkpoint at ${replica.base.index} are damaged; only the state of a state machine keeps their effects`;
   if (isInMachineStore(replica))
     yield `if the state machine has a store of its own, every new member needs a copy of the one on ${survivor.nodeId}${oldId === partitionId ? '' : `, of partition ${oldId}`}`;
+  if (mayStoreHaveLostEntries(stage))
+    yield 'that store may have writes that the log has lost; they stay, but feeds lack them, their idempotency keys are forgotten, and their messages may be listed as lost';
 }

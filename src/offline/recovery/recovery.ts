@@ -3,6 +3,8 @@
 // keys, rewrites those logs for the new cluster, and reports what may be lost. Every new member
 // gets the same logs. `directories.ts` does the work with files.
 
+import { encode } from '../../base/codec.ts';
+import { recoveredStoreCodec } from '../../node/shared/formats/recovered-store.ts';
 import { must } from '../../base/assert.ts';
 import { utf8Bytes } from '../../base/bytes.ts';
 import { genesisState, type SystemState } from '../../cluster/system-state.ts';
@@ -27,7 +29,7 @@ import { type Contents, gapTableOf, logItems, writeSnapshots } from './contents.
 import { type Layout, layOut } from './layout.ts';
 import { lossWarnings, withRecoverySteps } from './lost-message-delivery.ts';
 import { lossesOf, type UnsettledMessage } from './messages.ts';
-import { type Prospect, prospectOf, type Warning, warningsOf } from './prospects.ts';
+import { mayStoreHaveLostEntries, type Prospect, prospectOf, type Warning, warningsOf } from './prospects.ts';
 import { withoutSuperseded } from './superseded.ts';
 import { type OldStore, type Survivor, survivorsIn } from './survivors.ts';
 import { timelinesOf } from './timelines.ts';
@@ -126,6 +128,11 @@ export async function prepareRecovery(
       yield { kind: 'metadata', name: metaKeys.genesis, value: encodeGenesis(genesisOf(member)) };
       if (map.machines.length > 0)
         yield { kind: 'metadata', name: metaKeys.spaces, value: encodeSpaces(spaces) };
+      for (const { partitionId, stage } of choice.partitions) {
+        if (stage === undefined || !mayStoreHaveLostEntries(stage)) continue;
+        const value = encode(recoveredStoreCodec, { status: 'unopened', index: 0 });
+        yield { kind: 'metadata', name: metaKeys.recoveredStore + partitionId, value };
+      }
       yield { kind: 'metadata', name: metaKeys.nodeId, value: utf8Bytes(member.nodeId) };
       yield { kind: 'metadata', name: metaKeys.clockFloor, value: encodeNumber(contents.clock) };
       const runtimes = [...new Set(survivors.flatMap(({ runtime }) => runtime ?? []))].join(

@@ -12,7 +12,7 @@ import { backupAccessTable } from './backup.ts';
 import { defaultPartitionCount } from './cluster.ts';
 import { discovery } from './discovery.ts';
 import type { OptionRow } from './table.ts';
-import {
+import { asWritten,
   booleanFlag,
   byteCount,
   choice,
@@ -186,8 +186,8 @@ export const serveOptionTable = {
     otherwise: 'no backup',
   },
   backupKeep: {
-    value: duration('seconds', 10, 315_360_000),
-    help: 'how far back the continuous backup can be restored',
+    value: asWritten(duration('seconds', 10, 315_360_000)),
+    help: 'how far back the continuous backup can be restored; write a unit, as in 30d',
     otherwise: '7d',
   },
   backupInterval: {

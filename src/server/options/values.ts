@@ -48,6 +48,15 @@ export function duration(
   };
 }
 
+/** Checks an amount, but keeps its text, for an option whose spelling matters. */
+export function asWritten({ schema, format: _, ...help }: OptionValue<number>): OptionValue<string> {
+  const check = v.rawCheck<unknown>(({ dataset, addIssue }) => {
+    const [issue] = v.safeParse(schema, dataset.value).issues ?? [];
+    if (issue !== undefined) addIssue({ message: issue.message });
+  });
+  return { ...help, schema: v.pipe(v.unknown(), check, v.transform(String)) };
+}
+
 /** A number of bytes, which the help also shows in larger units. */
 export function byteCount(min: number, max: number): OptionValue<number> {
   const range = `${min} (${formatBytes(min)}) to ${max} (${formatBytes(max)})`;

@@ -2,6 +2,7 @@
 // it changes, so that secrets can be replaced without a restart. secret-proof.ts uses them. Secrets
 // are kept as key objects of node:crypto, which do not show their bytes when they are printed.
 
+import { inCredentialsThread } from '../../ports/thread-pool.ts';
 import { createSecretKey, type KeyObject } from 'node:crypto';
 import { constants, type FileHandle, open } from 'node:fs/promises';
 import { assert } from '../../base/assert.ts';
@@ -224,7 +225,11 @@ function secretOf(key: KeyObject): Secret {
   return { id: `secret-${secretCount}`, key };
 }
 
-async function loadKeys(file: string): Promise<LoadedSecrets> {
+function loadKeys(file: string): Promise<LoadedSecrets> {
+  return inCredentialsThread(() => keysInFile(file));
+}
+
+async function keysInFile(file: string): Promise<LoadedSecrets> {
   let handle: FileHandle | undefined;
   try {
     // Without O_NONBLOCK, opening a pipe without a writer would block one of the few threads for

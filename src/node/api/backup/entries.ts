@@ -24,7 +24,7 @@ export async function* entriesIn(
   // the members have compacted.
   const timeoutMs = retryingMs(work.api);
   const options = signal === undefined ? { timeoutMs } : { timeoutMs, signal };
-  const cursor: Cursor = { partitionId, options, nextIndex: afterIndex + 1, peer: undefined };
+  const cursor: Cursor = { partitionId, options, outlivesReplica: true, nextIndex: afterIndex + 1, peer: undefined };
   while (cursor.nextIndex <= throughIndex) {
     const reading = isUnapplied(work.api, partitionId, throughIndex)
       ? storedEntries(work, partitionId, cursor.nextIndex)

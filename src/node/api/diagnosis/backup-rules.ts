@@ -1,6 +1,7 @@
-// The findings of a continuous backup that does not advance, that not all nodes see, or that has
-// lost recovery points.
+// The findings of a continuous backup that does not advance, that not all nodes see, that has lost
+// recovery points, or whose retention period is unclear.
 
+import { periodText } from '../../../base/durations.ts';
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, sizeText, timeText } from '../../../base/wording.ts';
 import type { Finding } from '../../shared/index.ts';
@@ -9,7 +10,28 @@ import type { Facts } from './facts.ts';
 
 export function backupFindings({ backup, ownReport }: Facts): Finding[] {
   if (backup === undefined) return [];
-  return [...behindFindings(backup, ownReport.nodeId), ...lossFindings(backup)];
+  return [...behindFindings(backup, ownReport.nodeId), ...lossFindings(backup), ...keepFindings(backup)];
+}
+
+function keepFindings({ to, keep, keeps, keepAmbiguity, isSurveyOverdue }: BackupFacts): Finding[] {
+  const periodsMs = new Set(keeps.values());
+  const hasUnknown = periodsMs.delete(undefined);
+  if (periodsMs.size <= 1 && !periodsMs.has(Infinity) && !(hasUnknown && isSurveyOverdue)) return [];
+  const evidence = [...keeps].map(([nodeId, keepMs]) => {
+    if (keepMs === undefined)
+      return `node ${nodeId} has not told its period: it is down, or runs an earlier release`;
+    return `node ${nodeId} has ${keepMs === Infinity ? 'an ambiguous period' : periodText(keepMs)}`;
+  });
+  return [
+    {
+      cause: 'backup-keep-unclear',
+      severity: 'warning',
+      summary: `the members do not name one clear period, so the backup in ${to} keeps ${keep}`,
+      evidence: [...evidence, ...(keepAmbiguity === undefined ? [] : [keepAmbiguity])],
+      nextStep:
+        'Give every node the same `backup.keep` (--backup-keep), with a clear unit, as in 180d or 6min. Start, upgrade or remove a member that has not told its period.',
+    },
+  ];
 }
 
 function lossFindings({ to, loss }: BackupFacts): Finding[] {

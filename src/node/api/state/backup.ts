@@ -131,6 +131,26 @@ export interface Watch {
   isRefused: boolean;
 }
 
+/** The option `keep` of one member. */
+export interface MemberKeep {
+  readonly nodeId: NodeId;
+  /** Undefined if it is ambiguous; 0 if the member lacks the option `backup`. */
+  readonly keepMs: number | undefined;
+  readonly timestamp: Timestamp;
+}
+
+/** The last time that a partition's state may have changed outside its log. */
+export interface Repair {
+  readonly partitionId: PartitionId;
+  readonly timestamp: Timestamp;
+}
+
+/** What a node knows of all members (`member-survey.ts`). It has one fact for each subject. */
+export interface Survey {
+  readonly keeps: readonly MemberKeep[];
+  readonly repairs: readonly Repair[];
+}
+
 export interface LoadedBackup {
   readonly settings: BackupSettings;
   readonly code: typeof code;
@@ -150,6 +170,11 @@ export interface Continuous extends LoadedBackup {
    * cuts that are in the backup by now.
    */
   persistedState: Remembered;
+  survey: Survey;
+  /** The partitions whose replicas differed when this node last looked. */
+  readonly divergedIds: Set<PartitionId>;
+  /** Must be called before a replica's state is changed outside its log. */
+  readonly onRepair: (partitionId: PartitionId) => void;
   readonly watch: Watch;
   /** The peers that have told the shipper that their destination does not have the backup. */
   readonly destinationMismatches: Map<
@@ -179,6 +204,12 @@ export interface Continuous extends LoadedBackup {
 /** What the findings about a continuous backup are made from. */
 export interface BackupFacts extends BackupStatus {
   readonly intervalMs: number;
+  /** The retention period of each member: infinite if it is ambiguous, undefined if unknown. */
+  readonly keeps: ReadonlyMap<NodeId, number | undefined>;
+  /** Why this node's own period is ambiguous. */
+  readonly keepAmbiguity: string | undefined;
+  /** Whether this node has run for so long that it should know the period of every member. */
+  readonly isSurveyOverdue: boolean;
   /** On the shipper: why the destinations of other running nodes do not have the backup. */
   readonly differences: ReadonlyMap<NodeId, string>;
 }

@@ -8,6 +8,7 @@
 // node's metadata keeps that index, with the name of the snapshot. Nor is there any for the
 // database of a service, which is durable when its restore ends.
 
+import { recoveredStoreIn } from './recovered-store.ts';
 import { utf8Bytes, utf8Text } from '../../../base/bytes.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -59,8 +60,10 @@ export function noteStore(replicas: Replicas, { id, snapshots }: Partition, note
 }
 
 export function loadStoreNotes(replicas: Replicas, meta: ReadonlyMap<string, Uint8Array>): void {
-  for (const { id, snapshots } of replicas.partitions.values())
+  for (const { id, snapshots } of replicas.partitions.values()) {
     snapshots.storeNote = storeNoteIn(meta, id);
+    snapshots.recoveredStore = recoveredStoreIn(meta, id);
+  }
 }
 
 export function storeNoteIn(meta: ReadonlyMap<string, Uint8Array>, id: PartitionId): string {

@@ -14,7 +14,8 @@
 //   is ahead of the log of a cluster's only node        refused
 //   is ahead otherwise                                  `keep`, until `reviewStoreAhead` decides
 //
-// A refused store is never changed.
+// A refused store is never changed. One exception to these rows is a partition for which a recovery
+// has named a store that may have lost entries. Its members must agree (`recovered-store.ts`).
 
 import { KommanderError } from '../../../base/errors.ts';
 import { termAt } from '../../../raft/log.ts';
@@ -25,7 +26,9 @@ import { hasRoom, settleReads, submitRead } from '../reads/reads.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { scheduleTurn } from '../turns.ts';
+import { pauseApplying } from '../units/stages.ts';
 import { isRestoreDurable, isStoreUncertain, noteStore } from './own-store.ts';
+import { awaitAgreedStore, noteRecoveredStore } from './recovered-store.ts';
 
 /** A store, and the log as it was before the store was asked. */
 export interface FoundStore {
@@ -36,12 +39,36 @@ export interface FoundStore {
   readonly lastIndex: LogIndex;
 }
 
+type Way = 'keep' | 'restore' | 'replay' | 'rebuild';
+
 /** @throws APPLY_FAILED the store is refused */
-export function judgeStore(
-  replicas: Replicas,
-  partition: Partition,
-  found: FoundStore,
-): 'keep' | 'restore' | 'replay' | 'rebuild' {
+export function judgeStore(replicas: Replicas, partition: Partition, found: FoundStore): Way {
+  const { snapshots, gaps } = partition;
+  const { recoveredStore } = snapshots;
+  const gap = gaps.at(-1);
+  if (recoveredStore === undefined || gap === undefined) return wayOf(replicas, partition, found);
+  const { afterIndex: keptIndex, throughIndex } = gap;
+  const hasLostEntries = found.index > keptIndex && found.index < throughIndex;
+  const isOrdinary =
+    !hasLostEntries || found.index <= found.neededIndex || isStoreUncertain(partition, found.index);
+  const way = isOrdinary ? wayOf(replicas, partition, found) : 'keep';
+  const index = Math.max(found.index, keptIndex);
+  const hasState = way === 'keep' || way === 'replay';
+  if (recoveredStore.status === 'agreed') {
+    if (!hasState || index >= throughIndex || index === recoveredStore.index) return way;
+    // The log cannot replay the lost entries.
+    if (index < recoveredStore.index) return 'rebuild';
+    throw storeAhead(partition, found.index);
+  }
+  if (!hasState) noteRecoveredStore(replicas, partition, { status: 'absent', index: 0 });
+  else if (index < throughIndex) noteRecoveredStore(replicas, partition, { status: 'proposed', index });
+  // The replay at a restart does not wait for the agreement, so the store may have new entries.
+  if (snapshots.recoveredStore?.status === 'proposed')
+    snapshots.storeAhead ??= { index: found.index, logIndex: throughIndex };
+  return way;
+}
+
+function wayOf(replicas: Replicas, partition: Partition, found: FoundStore): Way {
   const { machine, snapshots, gaps, raft } = partition;
   const { index, neededIndex, commitIndex, lastIndex } = found;
   // The index of a store does not show which ranges it has given or taken; only the log did.
@@ -72,6 +99,12 @@ export function reviewStoreAhead(replicas: Replicas, partition: Partition): void
   const { snapshots, raft, reads } = partition;
   if (snapshots.storeAhead === undefined) return;
   const { index, logIndex } = snapshots.storeAhead;
+  const { recoveredStore } = snapshots;
+  if (recoveredStore?.status === 'proposed') {
+    if (replicas.node.isReplaying || partition.applyState.stage !== 'ready') return;
+    const agreement = (): Promise<void> => awaitAgreedStore(replicas, partition, recoveredStore.index);
+    return void pauseApplying(replicas, partition, 'openingStore', agreement);
+  }
   const isCommitted = wasCommitted(replicas, partition, logIndex);
   if (isCommitted === false) throw refuse(replicas, partition, index);
   if (isCommitted) {

@@ -1,5 +1,6 @@
 // The state that a partition keeps for snapshots, checkpoints and log retention.
 
+import type { RecoveredStore } from '../../shared/index.ts';
 import { LazySet } from '../../../base/lazy-collections.ts';
 import type { SnapshotWriter } from '../../../ports/snapshot-store.ts';
 import type { NodeId, SnapshotIdentity } from '../../../ports/transport.ts';
@@ -47,6 +48,8 @@ export interface Snapshots {
   search: LogSearch | undefined;
   /** What the metadata says of the machine's own store (`metaKeys.ownStore`); may be empty. */
   storeNote: string;
+  /** Defined if a recovery has lost entries that the machine's own store may have. */
+  recoveredStore: RecoveredStore | undefined;
   /** No state that the machine's own store had before its last restore has a higher index. */
   formerStoreIndex: LogIndex;
   /**
@@ -84,6 +87,7 @@ export function newSnapshots(latest: Snapshot | undefined): Snapshots {
     pendingReceive: resolved,
     search: undefined,
     storeNote: '',
+    recoveredStore: undefined,
     formerStoreIndex: 0,
     storeAhead: undefined,
   };

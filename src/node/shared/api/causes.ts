@@ -44,6 +44,7 @@ export const findingCauses = [
   'sessions-filling',
   'backup-behind',
   'backup-damaged',
+  'backup-keep-unclear',
   'consumer-stuck',
   'events-failed',
   'messages-waiting',

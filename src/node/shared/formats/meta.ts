@@ -60,6 +60,8 @@ export const metaKeys = {
    * which the machine's own store is refused, or has that snapshot (`snapshots/own-store.ts`).
    */
   ownStore: 'own-store-',
+  /** With a partition's id after it: its first store after a recovery (`recovered-store.ts`). */
+  recoveredStore: 'recovered-store-',
   /** The sets of machines that the cluster has run (`replica/images.ts`). */
   images: 'images',
   /** How old the entries of the session tables are (`sessions/ages.ts`). */
@@ -80,6 +82,8 @@ export const metaKeys = {
    */
   backupCuts: 'backup-cuts',
   backupMaps: 'backup-maps',
+  /** The members' retention periods, and the repairs of states (`api/backup/member-survey.ts`). */
+  backupSurvey: 'backup-survey',
   /** Where the backup ends the partitions of absent services (`api/backup/known-ends.ts`). */
   stoppedEnds: 'stopped-ends',
   /** The level of release that all members are known to have (`peers/features.ts`). */

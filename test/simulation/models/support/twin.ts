@@ -1,6 +1,7 @@
 // A second cluster with the id of the simulated one, as a staging cluster has that was formed with
 // the same members. Its shipper is the real one. Its one log is long, and compacted.
 
+import { noCalls } from '../../../../src/backup/objects.ts';
 import { startShipper } from '../../../../src/backup/shipper.ts';
 import type { BackupStore } from '../../../../src/ports/backup-store.ts';
 import { newScript, originOf } from '../../../support/scripted-backup.ts';
@@ -17,7 +18,7 @@ export async function runTwin(
   script.timesMs.length = 100_000;
   const origin = { ...originOf(script), isForeignName: () => true, async *entries() {} };
   const limits = { keepMs: 10_000, intervalMs: 1_000, heldBytesMax: 1_024, timeoutMs: 60_000 };
-  const calls = { count: 0, silentSinceMs: 0 };
+  const calls = noCalls();
   const shipper = startShipper(origin, { store, title: 'the given store', calls, ...limits });
   await process.sleep(durationMs);
   shipper.stop();
