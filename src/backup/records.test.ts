@@ -53,6 +53,33 @@ test('a record has the waiting cuts, and the entries of the partitions that chan
   assert.deepEqual([record.changedMs, rig.cuts.unwritten], [undefined, []]);
 });
 
+test('a record fetches each partition once, all at a time, and takes no cut that comes meanwhile', async () => {
+  const rig = await begun();
+  const fetch = rig.origin.entries.bind(rig.origin);
+  const events: string[] = [];
+  rig.origin.entries = async function* (range, signal) {
+    events.push(`ask ${range.partitionId}`);
+    if (events.length === 1) rig.cut([7, 7]);
+    await Promise.resolve();
+    events.push(`get ${range.partitionId}`);
+    yield* fetch(range, signal);
+  };
+  for (const index of [4, 5, 6]) rig.cut([index, index]);
+  assert.deepEqual(cutsOf(await rig.ship()), ['4,4', '5,5', '6,6']);
+  assert.deepEqual(events, ['ask 1', 'ask 2', 'get 1', 'get 2']);
+});
+
+test('the entries that are fetched for later cuts are bounded', async (t) => {
+  const rig = await begun();
+  lowerLimits(t, recordLimits, { readAheadBytesMax: 'write 5'.length, bytes: 1, fetchesMax: 2 });
+  for (const index of [4, 5]) rig.cut([index, index]);
+  await rig.ship();
+  const { pages, byteLength } = rig.chain.readAhead;
+  assert.deepEqual([[...pages.keys()], byteLength], [[1], 'write 5'.length]);
+  while (rig.cuts.unwritten.length > 0) await rig.ship();
+  assert.deepEqual([logsOf(rig.chain), rig.chain.readAhead.byteLength], ['1-5 1-5', 0]);
+});
+
 test('a cut that an earlier shipper has passed is dropped, and then another is taken', async () => {
   const rig = await begun();
   rig.cut([2, 3]);

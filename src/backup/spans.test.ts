@@ -2,8 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { seededRandom } from '../base/random.ts';
 import { type Span, spansMax } from './format.ts';
-import { nextCutTimeMs, periodsOf, spanAt, spansFromCut, spansWithCut } from './spans.ts';
+import { listedGapsMax, nextCutTimeMs, periodsOf, spanAt, spansFromCut, spansWithCut } from './spans.ts';
 
 /** The cut of record n is at second n. */
 function span(fromSequence: number, throughSequence: number, untilMs?: number): Span {
@@ -37,17 +38,45 @@ test('a write never counts as older than the cut that lacks it', () => {
   assert.deepEqual(added([span(1, 9)], 10, { changedMs: 0 }), [span(1, 10)]);
 });
 
-test('a cut that cannot be replayed from the one before begins a span, within the bound', () => {
+test('a cut begins a span if it cannot be replayed from the last one, or is from before it', () => {
   assert.deepEqual(added([span(1, 2)], 3, { isJoined: false }), [span(1, 2), span(3, 3)]);
-  const full = Array.from({ length: spansMax }, (_, at) => span(at + 1, at + 1));
-  const spans = added(full, 5_000, { isJoined: false });
-  assert.deepEqual([spans.length, spans[0], spans.at(-1)], [spansMax, full[1], span(5_000, 5_000)]);
+  assert.deepEqual(added([span(5, 9)], 3), [span(5, 9), span(3, 3)]);
 });
 
-test('a cut from before the last one begins a span, and a gap too stays within the bound', () => {
-  assert.deepEqual(added([span(5, 9)], 3), [span(5, 9), span(3, 3)]);
-  const full = Array.from({ length: spansMax }, () => span(1, 1));
-  assert.equal(added(full, 99, { changedMs: 0 }).length, spansMax);
+test('however many gaps follow, every listed cut stays listed, and so do the longest gaps', () => {
+  const random = seededRandom(1);
+  let spans: readonly Span[] = [];
+  const cuts: { sequence: number; timeMs: number; gapMs: number; isJoined: boolean }[] = [];
+  for (let sequence = 1, timeMs = 0; cuts.length < 2 * listedGapsMax; ) {
+    // The record before a cut that is not joined has cuts without bases.
+    const isJoined = random.below(20) > 0;
+    const gapMs = 6_000 + 1_000 * random.below(1_000) + cuts.length;
+    sequence += isJoined ? random.below(2) : 2;
+    timeMs += gapMs;
+    cuts.push({ sequence, timeMs, gapMs, isJoined });
+    spans = spansWithCut(spans, { sequence, timeMs }, { changedMs: 0, isJoined, intervalMs: 1_000 });
+  }
+  for (const { sequence, timeMs } of cuts) {
+    const { fromSequence = Infinity, throughSequence = 0 } = spanAt(spans, timeMs) ?? {};
+    assert.ok(fromSequence <= sequence && sequence <= throughSequence, `the cut at ${timeMs}`);
+  }
+  const [first, ...later] = cuts;
+  const joined = later.filter(({ isJoined }) => isJoined).sort((a, b) => b.gapMs - a.gapMs);
+  const starts = [first, ...joined.slice(0, listedGapsMax), ...later.filter((cut) => !cut.isJoined)];
+  assert.deepEqual(
+    new Set(spans.map(({ fromMs }) => fromMs)),
+    new Set(starts.map((cut) => cut?.timeMs)),
+  );
+});
+
+test('at the limit of the format, the first span stays, whatever lies between the spans', () => {
+  const parted = Array.from({ length: spansMax }, (_, at) => span(2 * at + 1, 2 * at + 1));
+  const spans = added(parted, 10_000, { isJoined: false });
+  assert.equal(spans.length, spansMax);
+  assert.ok(parted.every(({ fromMs }) => spanAt(spans, fromMs) !== undefined));
+  const setBack = parted.map((each) => ({ ...span(9, 9), fromSequence: each.fromSequence }));
+  const rest = added(setBack, 1);
+  assert.deepEqual([rest.length, rest[0]], [spansMax, setBack[0]]);
 });
 
 test('the spans from a cut on have that cut and all later ones', () => {

@@ -3,6 +3,7 @@
 import { encryptedStore } from '../../src/backup/stores/encryption.ts';
 import { parseListing, refusalText } from '../../src/backup/stores/s3-answers.ts';
 import { timeOf, understoodText } from '../../src/backup/times.ts';
+import { decodeSurvey } from '../../src/node/api/backup/member-survey.ts';
 import { changedMeta, decodeRemembered } from '../../src/node/api/backup/memory-format.ts';
 import { noSummary } from '../../src/node/api/state/backup.ts';
 import { memoryStore } from '../support/memory-store.ts';
@@ -50,6 +51,16 @@ export const backupStoreDecoders: readonly Decoder[] = [
     throws: ['BACKUP_CORRUPT', 'INVALID_OPTION'],
     bytesPerByte: 8,
     weight: 0.2,
+  }),
+  decoderOf({
+    name: 'backup-stored-survey',
+    covers: ['node/api/backup/member-survey.ts#decodeSurvey'],
+    form: 'bytes',
+    samples: [Uint8Array.of(1, 1, 1, 0x61, 1, 9, 5, 1, 1, 7)],
+    decode: (bytes) => decodeSurvey(new Map([['backup-survey', bytes]])),
+    throws: ['WAL_CORRUPT'],
+    bytesPerByte: 512,
+    weight: 0.1,
   }),
   decoderOf({
     name: 'backup-memory',

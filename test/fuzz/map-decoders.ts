@@ -8,6 +8,8 @@ import { type MapCommand, nextMap } from '../../src/cluster/map-commands.ts';
 import { mapCodec, mapCommandCodec, rangeStepCodec } from '../../src/cluster/map-format.ts';
 import { genesisState } from '../../src/cluster/system-state.ts';
 import { endsTopic } from '../../src/node/api/backup/known-ends.ts';
+import { surveyTopic } from '../../src/node/api/backup/member-survey.ts';
+import { recoveredStoreCodec } from '../../src/node/shared/formats/recovered-store.ts';
 import { packCut } from '../../src/node/api/backup/memory-format.ts';
 import { silenceTopic } from '../../src/node/api/backup/paused.ts';
 import { memoryTopic } from '../../src/node/api/backup/progress-exchange.ts';
@@ -153,6 +155,13 @@ export const mapDecoders: readonly Decoder[] = [
   described('backup-memory-answer', memoryTopic.response, [
     { ...sampleMemory, place: '/mnt', cuts: sampleMemory.cuts.map(packCut), hasMore: true },
   ]),
+  described('backup-survey', surveyTopic.response, [
+    {
+      keeps: [{ nodeId: 'a', keepMs: 10_000, timestamp: 5 }],
+      repairs: [{ partitionId: 1, timestamp: 7 }],
+    },
+  ]),
+  described('recovered-store', recoveredStoreCodec, [{ status: 'proposed', index: 9 }]),
   described('backup-silence', silenceTopic.response, [
     [{ partitionId: 1, replicaId: 2, afterIndex: 9, stepVersion: 3, voters: [2], isJoint: false }],
   ]),

@@ -11,7 +11,6 @@ import {
   recordName,
   type Span,
   sequenceIn,
-  spansMax,
   stateName,
 } from '../../../src/backup/format.ts';
 import { getObject, type Objects, putObject } from '../../../src/backup/objects.ts';
@@ -87,9 +86,6 @@ test('a span ends where a write has waited for a cut or the clock was set back, 
   const found = [99_999, 255_000, 255_001].map((ms) => spanAt(spans.slice(0, 2), ms));
   assert.deepEqual(found, [undefined, spans[0], undefined]);
   assert.equal(spanAt(spans, 150_000), spans[2]);
-  spans = Array.from({ length: spansMax }, () => spans[1] as Span);
-  add(400_000, 300_000);
-  assert.deepEqual([spans.length, spans.at(-1)?.fromMs], [spansMax, 400_000]);
 });
 
 test('what a node remembers keeps its bytes, and a new cut rewrites only one page of it', () => {

@@ -1,9 +1,10 @@
 // The model of continuous backups: all nodes share a store that is slow, fails before and after its
-// effects, and is away for seconds. A cut must be whole from the moment at which it is listed, and
-// every listed time must give one cut with all that was written some seconds before. In the end,
-// the backup must have caught up.
+// effects, and is away or hangs for seconds. A cut must be whole from the moment at which it is
+// listed, and every listed time must give one cut with all that was written some seconds before. It
+// stays listed for the longest period of any member. In the end, the backup must have caught up.
 
 import { gapMsMin, recordsPrefix, stateName } from '../../../src/backup/format.ts';
+import { RecordReader } from '../../../src/backup/record-reader.ts';
 import { continuousSource, findCut } from '../../../src/offline/backup/continuous-source.ts';
 import { checkSpans } from '../../../src/offline/backup/restorable-times.ts';
 import type { KeyValueMachine } from '../../../src/testing/simulation/clients/key-value-workload.ts';
@@ -22,6 +23,8 @@ type Run = ModelRun<keyof typeof counters>;
 
 /** Shorter than most runs. */
 const keepMs = 10_000;
+/** Longer than the delays of a working store, and so short that a run outlasts a call that hangs. */
+const timeoutMs = 5_000;
 
 export const model: Model<KeyValueMachine, keyof typeof counters> = {
   profiles: [
@@ -43,18 +46,30 @@ export const model: Model<KeyValueMachine, keyof typeof counters> = {
     const processes = new Map<string, ModelProcess>();
     const heldBytesMax = oneOf(run.random, [4_096, 1_048_576]);
     let awayUntilMs = 0;
+    let isHanging = false;
+    // In some clusters, all members but one keep the backup for longer.
+    const [shortId, ...otherIds] = run.settings.nodeIds;
+    const longestMs = otherIds.length > 1 ? oneOf(run.random, [keepMs, 2 * keepMs]) : keepMs;
+    const retention = { longestMs, firstSequence: Infinity };
     const storeOf = (nodeId: string) =>
       memoryStore(async (call, moment, name) => {
         if (call === 'delete' && moment === 'after') run.count('deletions');
         if (call === 'putIfAbsent' && moment === 'after' && name.startsWith(recordsPrefix))
-          await checkNewest(run, writes, stored);
+          await checkNewest(run, writes, stored).then(() => checkKept(run, stored, retention));
         if (run.isOver) return;
         // So that records overtake the pieces of their bases, and always those of the first ones.
         if (moment === 'before' && name.startsWith(stateName(1, 'p')))
           await processes.get(nodeId)?.sleep(2_500);
         if (moment === 'before' && /-p\d+-/.test(name) && run.random.below(4) === 0)
           await processes.get(nodeId)?.sleep(run.random.below(1_500));
-        if (run.random.below(200) === 0) awayUntilMs = run.nowMs() + run.random.below(7_000);
+        if (run.random.below(200) === 0) {
+          awayUntilMs = run.nowMs() + run.random.below(7_000);
+          isHanging = run.random.below(3) === 0;
+        }
+        // A call that hangs never returns. One that is slow outlasts the usual limit.
+        if (isHanging && run.nowMs() < awayUntilMs) await new Promise(() => {});
+        if (call === 'get' && run.random.below(400) === 0)
+          await processes.get(nodeId)?.sleep(1.2 * timeoutMs);
         // By the clock of the process, so that a pause or a crash meets the call.
         await processes.get(nodeId)?.sleep(run.random.below(oneOf(run.random, [2, 20, 400])));
         if (run.nowMs() < awayUntilMs || run.random.below(20) === 0)
@@ -64,7 +79,8 @@ export const model: Model<KeyValueMachine, keyof typeof counters> = {
       ...writing(run, writes),
       nodeOptions(nodeId) {
         processes.delete(nodeId);
-        return { backup: { to: storeOf(nodeId), keep: keepMs, heldBytesMax } };
+        const keep = nodeId === shortId ? keepMs : longestMs;
+        return { backup: { to: storeOf(nodeId), keep, heldBytesMax, timeoutMs } };
       },
       async actor(process) {
         processes.set(process.node.nodeId, process);
@@ -79,13 +95,13 @@ export const model: Model<KeyValueMachine, keyof typeof counters> = {
           const { state, backup } = node.status({ limit: 0 });
           return state !== 'running' || 1.1 * (backup?.ageMs ?? 0) < run.nowMs() - completeMs;
         };
-        while (!running.every(isCurrent) && run.nowMs() < completeMs + 20_000) await run.sleep(200);
+        while (!running.every(isCurrent) && run.nowMs() < completeMs + 20_000 + timeoutMs) await run.sleep(200);
         run.check(running.every(isCurrent), 'In a healthy cluster, the backup catches up', () =>
           JSON.stringify(running.map(({ node }) => node.status({ limit: 0 }).backup)),
         );
         await checkStore(run, writes, { stored, completeMs });
         // Retention gives up all cuts but the newest.
-        await run.sleep(1.5 * keepMs);
+        await run.sleep(1.5 * longestMs);
         await checkStore(run, writes, { stored, completeMs });
       },
     };
@@ -107,6 +123,28 @@ async function checkNewest(
   } catch (error) {
     run.check(false, 'Every listed cut can be restored', () => String(error));
   }
+}
+
+/** Checks that the cuts which the newest record has ceased to list were old. Never rejects. */
+async function checkKept(
+  run: Run,
+  stored: Map<string, Uint8Array>,
+  retention: { readonly longestMs: number; firstSequence: number },
+): Promise<void> {
+  const objects = objectsOf(new Map(stored));
+  const { spans = [], runMs = 0 } = (await newestRecord(objects)) ?? {};
+  const { longestMs, firstSequence } = retention;
+  const sequence = spans[0]?.fromSequence;
+  retention.firstSequence = sequence ?? firstSequence;
+  if (sequence === undefined || sequence <= firstSequence) return;
+  // `checkStore` reports a listed record that cannot be read.
+  const first = await new RecordReader(objects).get(sequence).catch(() => undefined);
+  const ageMs = runMs - (first?.runMs ?? -Infinity);
+  run.check(
+    ageMs >= longestMs,
+    'A cut stays listed for the longest period of any member',
+    () => `the first listed record, ${sequence}, is ${ageMs} ms old`,
+  );
 }
 
 /**

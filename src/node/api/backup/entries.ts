@@ -3,7 +3,7 @@
 
 import type { EntryRange } from '../../../backup/origin.ts';
 import { isKommanderError } from '../../../base/errors.ts';
-import type { Entry } from '../../../raft/types.ts';
+import type { Entry, LogIndex } from '../../../raft/types.ts';
 import { nowMs, retryingMs } from '../../shared/index.ts';
 import { type Cursor, nextPage } from '../feed/sources.ts';
 import {
@@ -25,19 +25,66 @@ export async function* entriesIn(
   const timeoutMs = retryingMs(work.api);
   const options = signal === undefined ? { timeoutMs } : { timeoutMs, signal };
   const cursor: Cursor = { partitionId, options, outlivesReplica: true, nextIndex: afterIndex + 1, peer: undefined };
+  const earlyPages: EarlyPage[] = [];
   while (cursor.nextIndex <= throughIndex) {
-    const reading = isUnapplied(work.api, partitionId, throughIndex)
-      ? storedEntries(work, partitionId, cursor.nextIndex)
-      : appliedPage(work, cursor);
-    const page = await reading.catch((error: unknown) => {
-      if (!isKommanderError(error, 'ENTRIES_COMPACTED') && !isPartitionGoneError(error))
-        throw error;
-    });
+    const { nextIndex } = cursor;
+    const isEarlyNext = (earlyPages[0]?.fromIndex ?? Infinity) <= nextIndex;
+    const page = await (isEarlyNext
+      ? earlyPages.shift()?.entries
+      : pageAt(work, cursor, throughIndex));
     if (page === undefined) return;
-    const wanted = page.slice(0, throughIndex + 1 - cursor.nextIndex);
+    const wanted = page.filter(({ index }) => index >= nextIndex && index <= throughIndex);
+    if (wanted.length === 0) continue;
     cursor.nextIndex += wanted.length;
+    // A page of one entry may be very large, so no others are held beside it.
+    if (cursor.peer !== undefined && page.length > 1)
+      fetchEarly(work, cursor, { earlyPages, pageLength: page.length, throughIndex });
     yield wanted;
   }
+}
+
+/** One page per round trip would be less than a distant partition can commit. */
+const earlyPagesMax = 8;
+
+/** A page that was requested before it was needed. It is empty if that has failed. */
+interface EarlyPage {
+  readonly fromIndex: LogIndex;
+  readonly entries: Promise<readonly Entry[]>;
+}
+
+/**
+ * Requests the pages after the cursor. Where they begin is estimated from the last page, with some
+ * overlap. The caller fetches what is missing between them, and so also meets any lasting error.
+ */
+function fetchEarly(
+  work: BackupWork,
+  cursor: Cursor,
+  given: { earlyPages: EarlyPage[]; pageLength: number; throughIndex: LogIndex },
+): void {
+  const { earlyPages, pageLength, throughIndex } = given;
+  const step = Math.ceil(0.9 * pageLength);
+  while (earlyPages.length < earlyPagesMax) {
+    const last = earlyPages.at(-1);
+    const fromIndex = Math.max(cursor.nextIndex, last === undefined ? 0 : last.fromIndex + step);
+    if (fromIndex > throughIndex) return;
+    const entries = nextPage(work.api, { ...cursor, nextIndex: fromIndex }).catch(() => []);
+    earlyPages.push({ fromIndex, entries });
+  }
+}
+
+/** Undefined if no node has the entry at the cursor any more. */
+function pageAt(
+  work: BackupWork,
+  cursor: Cursor,
+  throughIndex: LogIndex,
+): Promise<readonly Entry[] | undefined> {
+  const reading = isUnapplied(work.api, cursor.partitionId, throughIndex)
+    ? storedEntries(work, cursor.partitionId, cursor.nextIndex)
+    : appliedPage(work, cursor);
+  return reading.catch((error: unknown) => {
+    if (!isKommanderError(error, 'ENTRIES_COMPACTED') && !isPartitionGoneError(error)) throw error;
+    return undefined;
+  });
 }
 
 async function appliedPage(work: BackupWork, cursor: Cursor): Promise<readonly Entry[]> {

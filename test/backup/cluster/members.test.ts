@@ -1,0 +1,154 @@
+// What a continuous backup does when members differ: in their period, or in a state.
+// Slow: minutes pass in these tests.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { backupSettings } from '../../../src/backup/options.ts';
+import { newestRecord } from '../../simulation/models/support/newest-record.ts';
+import { objectsOf } from '../../simulation/models/support/restores.ts';
+import type { ServeOptions } from '../../../src/server/options/serve.ts';
+import { backupOf as optionOf } from '../../../src/server/serve/backup.ts';
+import { systemClock } from '../../../src/time/system-clock.ts';
+import { opened, write } from '../../support/backups.ts';
+import {
+  backupOf,
+  countsAt,
+  dateOf,
+  settingsFor,
+  textsAt,
+} from '../../support/continuous-backups.ts';
+import { counterCluster, keys } from '../../support/counter-cluster.ts';
+import { journal } from '../../support/journal.ts';
+import { type MemoryStore, memoryStore } from '../../support/memory-store.ts';
+import { type NodeCluster, nodeCluster } from '../../support/node-cluster.ts';
+
+async function writeFor(cluster: NodeCluster, seconds: number): Promise<void> {
+  for (let count = 0; count < seconds / 5; count++) {
+    await write(cluster, 'more');
+    await cluster.run(5_000);
+  }
+}
+
+async function firstTimeMs(from: MemoryStore): Promise<number> {
+  const objects = objectsOf(from.objects);
+  return (await newestRecord(objects))?.spans[0]?.fromMs ?? assert.fail('no cut is listed');
+}
+
+async function keepEvidence(cluster: NodeCluster, nodeId: string): Promise<readonly string[]> {
+  const { findings } = await cluster.drive(cluster.node(nodeId).explain());
+  return findings.find(({ cause }) => cause === 'backup-keep-unclear')?.evidence ?? [];
+}
+
+test('the longest period counts, also while its member is down, until all have a shorter one', async () => {
+  const store = memoryStore();
+  await using cluster = await opened({ settings: settingsFor(store, { keep: '10s' }) });
+  await cluster.restart('c', settingsFor(store, { keep: '36h' }));
+  await writeFor(cluster, 10);
+  const firstMs = await firstTimeMs(store);
+  await cluster.crash('c');
+  for (const nodeId of 'ab') await cluster.restart(nodeId);
+  await writeFor(cluster, 30);
+  assert.equal(await firstTimeMs(store), firstMs);
+  for (const nodeId of 'ab') {
+    assert.equal(backupOf(cluster, nodeId)?.keep, '1 day 12 hours');
+    assert.ok((await keepEvidence(cluster, nodeId)).includes('node c has 1 day 12 hours'));
+  }
+  await cluster.open('c');
+  await writeFor(cluster, 15);
+  assert.ok((await firstTimeMs(store)) > firstMs);
+  assert.deepEqual([backupOf(cluster)?.keep, await keepEvidence(cluster, 'a')], ['10 seconds', []]);
+});
+
+test('nothing is deleted while a member has never told its period', async () => {
+  const store = memoryStore();
+  await using cluster = await opened({ settings: { tickMs: 100, electionTicks: 5 } });
+  await write(cluster, 'first');
+  await cluster.crash('c');
+  for (const nodeId of 'ab') await cluster.restart(nodeId, settingsFor(store, { keep: '10s' }));
+  await writeFor(cluster, 5);
+  const firstMs = await firstTimeMs(store);
+  await writeFor(cluster, 25);
+  assert.equal(await firstTimeMs(store), firstMs);
+  // A member without the option asks for no period.
+  await cluster.open('c');
+  await writeFor(cluster, 15);
+  assert.ok((await firstTimeMs(store)) > firstMs);
+});
+
+test('a period that may have been meant in a longer unit is ambiguous, and no other', async () => {
+  const ambiguityOf = async (backupKeep: string): Promise<boolean> => {
+    const option = optionOf({ backupTo: '/backup', backupKeep } as ServeOptions) ?? assert.fail();
+    return (await backupSettings(option, systemClock)).keepAmbiguity !== undefined;
+  };
+  for (const keep of ['6M', '6 M', '1.5M', '6M15d', '30', '3600', '86399'])
+    assert.equal(await ambiguityOf(keep), true, keep);
+  for (const keep of ['6m', '6MIN', '1H30M', '30s', '30D', '60000MS', '86400'])
+    assert.equal(await ambiguityOf(keep), false, keep);
+});
+
+test('a node with an ambiguous period starts, says how it reads, and deletes nothing', async () => {
+  const store = memoryStore();
+  await using cluster = await opened({ nodes: 1, settings: settingsFor(store, { keep: '0.2M' }) });
+  await writeFor(cluster, 5);
+  const firstMs = await firstTimeMs(store);
+  await writeFor(cluster, 30);
+  assert.equal(await firstTimeMs(store), firstMs);
+  assert.match(backupOf(cluster)?.keep ?? '', /^everything, .* reads as 12 seconds/);
+  assert.match((await keepEvidence(cluster, 'a')).join(), /M may mean months/);
+  assert.ok(cluster.seat('a').observed.some(({ name }) => name === 'backup-keep-unclear'));
+});
+
+for (const repair of ['rebuild', 'rebuild and crash', 'removal'])
+  test(`after a ${repair}, an idle cluster's newest recovery point has its state`, async () => {
+    const store = memoryStore();
+    const settings = settingsFor(store);
+    await using cluster = await counterCluster({ settings: { ...settings, backup: undefined } });
+    await cluster.countAll('b');
+    // Only the first shipper has the option, so the base is copied from its wrong state.
+    await cluster.restart('a', settings);
+    await cluster.converge();
+    for (const key of keys) cluster.machine('a', 1).counts.set(key, 9);
+    await cluster.makeLeader('a', 0);
+    await cluster.run(5_000);
+    for (const nodeId of 'bc') await cluster.restart(nodeId, settings);
+    await cluster.makeLeader('b', 0);
+    await cluster.run(5_000);
+    const restored = async (): Promise<number[]> => [...new Set(await countsAt(store, dateOf(cluster)))];
+    assert.deepEqual(await restored(), [9]);
+    if (repair === 'removal') await cluster.drive(cluster.node('b').remove('a'));
+    else await cluster.drive(cluster.node('b').rebuild(1, { nodeId: 'a', from: 'b' }));
+    if (repair === 'rebuild and crash') await Promise.all(['a', 'b'].map((id) => cluster.restart(id, settings)));
+    await cluster.run(15_000);
+    assert.deepEqual(await restored(), [1]);
+    const { size } = store.objects;
+    await cluster.run(10_000);
+    assert.equal(store.objects.size, size, 'the new base stays');
+  });
+
+for (const needsBase of [false, true])
+  test(`a stopped replica of the shipper does not stop ${needsBase ? 'a new base' : 'the entries'}`, async () => {
+    let isAway = needsBase;
+    const store = memoryStore(() => assert.ok(!isAway));
+    await using cluster = nodeCluster({
+      settings: settingsFor(store),
+      machine(nodeId) {
+        const machine = journal();
+        const apply: typeof machine.apply = (entries) => {
+          assert.ok(nodeId !== 'a' || machine.entries.length === 0, 'this replica fails');
+          return machine.apply(entries);
+        };
+        return { ...machine, apply };
+      },
+    });
+    await cluster.openAll();
+    await cluster.makeLeader('a', 0);
+    await cluster.makeLeader('b', 1);
+    for (const name of ['one', 'two', 'three']) {
+      await cluster.drive(cluster.node('b').replicate(1, 'put', Buffer.from(name)));
+      await cluster.run(2_000);
+    }
+    isAway = false;
+    await cluster.run(10_000);
+    assert.equal(backupOf(cluster, 'b')?.shipper, 'a');
+    assert.deepEqual(await textsAt(store), ['one', 'two', 'three']);
+  });

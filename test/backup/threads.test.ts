@@ -1,0 +1,75 @@
+// A volume or name server that hangs keeps only one thread of Node.js's pool.
+// Alone: these tests block the threads that all stores of a process share.
+
+import assert from 'node:assert/strict';
+import { execFileSync } from 'node:child_process';
+import dns from 'node:dns';
+import { closeSync, constants, openSync, writeFileSync } from 'node:fs';
+import { stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { test } from 'node:test';
+import { directoryStore } from '../../src/backup/stores/directory.ts';
+import { sharedLookup } from '../../src/backup/stores/s3-lookups.ts';
+import { stampOf } from '../../src/net/tls/contents.ts';
+import { inCredentialsThread } from '../../src/ports/thread-pool.ts';
+import { lacks } from '../support/needs.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+
+function fileCallCount(): number {
+  return process.getActiveResourcesInfo().filter((name) => name === 'FSReqPromise').length;
+}
+
+test('calls of directories that hang keep one thread, and abandoned ones never begin', { skip: lacks('Linux') }, async (t) => {
+  const root = await temporaryDirectory(t);
+  const [pipe, file] = [join(root, 'pipe'), join(root, 'file')];
+  // Opening a pipe blocks its thread, as every call of a hard NFS mount does without its server.
+  execFileSync('mkfifo', [pipe]);
+  writeFileSync(file, '');
+  const abandon = new AbortController();
+  const read = (): Promise<unknown> => directoryStore(root).get('pipe', { signal: abandon.signal });
+  const [first, ...others] = Array.from({ length: 8 }, read);
+  let isNextOver = false;
+  try {
+    await new Promise(setImmediate);
+    assert.equal(fileCallCount(), 1);
+    abandon.abort();
+    for (const other of others) await assert.rejects(other, { name: 'AbortError' });
+    const call = { signal: new AbortController().signal };
+    void directoryStore(root).probe('none', call).then(() => (isNextOver = true));
+    assert.ok(await stampOf({ certificateFile: file, keyFile: file, caFile: file }));
+    assert.equal(isNextOver, false, 'the first call still has its thread');
+  } finally {
+    const writer = openSync(pipe, constants.O_RDWR);
+    abandon.abort();
+    await Promise.allSettled([first, ...others]);
+    closeSync(writer);
+  }
+});
+
+test('certificates are not looked at while another call for credentials hangs', async (t) => {
+  const path = await temporaryDirectory(t);
+  const hanging = Promise.withResolvers<void>();
+  void inCredentialsThread(() => hanging.promise);
+  const countBefore = fileCallCount();
+  const stamping = stampOf({ certificateFile: path, keyFile: path, caFile: path });
+  const count = fileCallCount() - countBefore;
+  hanging.resolve();
+  assert.equal(count, 0);
+  assert.ok((await stamping)?.includes(String((await stat(path, { bigint: true })).ino)));
+});
+
+test('all requests to a bucket share one lookup of its name', async (t) => {
+  const answers: ((error: null, addresses: dns.LookupAddress[]) => void)[] = [];
+  t.mock.method(dns, 'lookup', (_host: string, _options: object, answer: (typeof answers)[0]) =>
+    answers.push(answer),
+  );
+  const lookUp = (all: boolean): Promise<unknown> =>
+    new Promise((resolve) => sharedLookup('bucket.test', { all }, (_, found) => resolve(found)));
+  const lookups = [lookUp(true), lookUp(false)];
+  const addresses = [{ address: '127.0.0.1', family: 4 }];
+  assert.equal(answers.length, 1);
+  answers[0]?.(null, addresses);
+  assert.deepEqual(await Promise.all(lookups), [addresses, '127.0.0.1']);
+  void lookUp(true);
+  assert.equal(answers.length, 2, 'no answer is kept');
+});
