@@ -68,7 +68,10 @@ export function silenceOf(
 ): KommanderError | undefined {
   const { count, silentSinceMs, slowCount } = opened.calls;
   if (slowCount > 0)
-    return storeFailed(opened, 'it answers, but a transfer is slow, and is repeated with more time');
+    return storeFailed(
+      opened,
+      'it answers, but a transfer is slow, and is repeated with more time',
+    );
   const isSilent = count > 0 && nowMs - silentSinceMs >= silenceMsMax;
   return isSilent ? storeFailed(opened, unansweredText(silenceMsMax)) : undefined;
 }

@@ -84,8 +84,12 @@ export async function draftRecord(chain: Chain, cuts: Cuts): Promise<RecordDraft
       continue;
     }
     if (!hasContent) adoptLayout(chain, cut, neededUploads);
-    const lastCut = [...waitingCuts].findLast(({ map }) => map.version === chain.map?.version) ?? cut;
-    if ((await tryAddEntries(chain, draft, { cut, lastCut })) && chain.brokenPartitions.size === 0) {
+    const lastCut =
+      [...waitingCuts].findLast(({ map }) => map.version === chain.map?.version) ?? cut;
+    if (
+      (await tryAddEntries(chain, draft, { cut, lastCut })) &&
+      chain.brokenPartitions.size === 0
+    ) {
       addCut(chain, draft, { cut, timeMs });
       dequeue(cuts, cut);
     }
@@ -360,7 +364,10 @@ async function addPartition(
   const isNext = keptPage[0]?.index === shippedIndex(chain, partitionId) + 1;
   if (isNext && !addPage(keptPage)) return;
   const afterIndex = shippedIndex(chain, partitionId);
-  for await (const page of origin.entries({ partitionId, afterIndex, throughIndex }, objects.signal))
+  for await (const page of origin.entries(
+    { partitionId, afterIndex, throughIndex },
+    objects.signal,
+  ))
     if (!addPage(page)) return;
   origin.observe({ level: 'warn', name: 'backup-gap', fields: { partitionId, afterIndex } });
   chain.brokenPartitions.add(partitionId);

@@ -26,7 +26,13 @@ import { damagedObject, listedOnce, type Objects } from './objects.ts';
 import type { BackupSettings } from './options.ts';
 import type { Origin } from './origin.ts';
 import { checkMayBegin, checkOwnership } from './ownership.ts';
-import { beginNeededUploads, draftRecord, hasEndedUpload, isRenewalDue, renewOutdated } from './records.ts';
+import {
+  beginNeededUploads,
+  draftRecord,
+  hasEndedUpload,
+  isRenewalDue,
+  renewOutdated,
+} from './records.ts';
 import { noFindings } from './restorable-times.ts';
 import { freeSpace, runMaintenance } from './upkeep.ts';
 import { keepProbing, keepVerifying, type Reporting } from './verification.ts';
@@ -413,7 +419,7 @@ async function keepSurveying({ origin, settings, cuts }: Shipping, chain: Chain)
     await pause(origin.clock, surveyIntervalMs, { signal });
     if (signal.aborted) return;
     chain.keepMs = Math.max(settings.keepMs, await origin.surveyMembers());
-    if (!signal.aborted) renewOutdated(chain, cuts, origin.isOutdated);
+    if (!signal.aborted) renewOutdated(chain, cuts, (base) => origin.isOutdated(base));
   }
 }
 

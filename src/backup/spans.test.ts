@@ -4,7 +4,14 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { seededRandom } from '../base/random.ts';
 import { type Span, spansMax } from './format.ts';
-import { listedGapsMax, nextCutTimeMs, periodsOf, spanAt, spansFromCut, spansWithCut } from './spans.ts';
+import {
+  listedGapsMax,
+  nextCutTimeMs,
+  periodsOf,
+  spanAt,
+  spansFromCut,
+  spansWithCut,
+} from './spans.ts';
 
 /** The cut of record n is at second n. */
 function span(fromSequence: number, throughSequence: number, untilMs?: number): Span {
@@ -54,7 +61,11 @@ test('however many gaps follow, every listed cut stays listed, and so do the lon
     sequence += isJoined ? random.below(2) : 2;
     timeMs += gapMs;
     cuts.push({ sequence, timeMs, gapMs, isJoined });
-    spans = spansWithCut(spans, { sequence, timeMs }, { changedMs: 0, isJoined, intervalMs: 1_000 });
+    spans = spansWithCut(
+      spans,
+      { sequence, timeMs },
+      { changedMs: 0, isJoined, intervalMs: 1_000 },
+    );
   }
   for (const { sequence, timeMs } of cuts) {
     const { fromSequence = Infinity, throughSequence = 0 } = spanAt(spans, timeMs) ?? {};
@@ -62,7 +73,11 @@ test('however many gaps follow, every listed cut stays listed, and so do the lon
   }
   const [first, ...later] = cuts;
   const joined = later.filter(({ isJoined }) => isJoined).sort((a, b) => b.gapMs - a.gapMs);
-  const starts = [first, ...joined.slice(0, listedGapsMax), ...later.filter((cut) => !cut.isJoined)];
+  const starts = [
+    first,
+    ...joined.slice(0, listedGapsMax),
+    ...later.filter((cut) => !cut.isJoined),
+  ];
   assert.deepEqual(
     new Set(spans.map(({ fromMs }) => fromMs)),
     new Set(starts.map((cut) => cut?.timeMs)),

@@ -34,7 +34,7 @@ export function concurrencyLimit(countMax: number): ConcurrencyLimit {
       };
       const leave = (): void => {
         waiting.delete(begin);
-        reject(signal?.reason);
+        reject(signal?.reason as Error);
       };
       signal?.addEventListener('abort', leave);
       waiting.add(begin);

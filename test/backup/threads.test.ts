@@ -19,8 +19,10 @@ function fileCallCount(): number {
   return process.getActiveResourcesInfo().filter((name) => name === 'FSReqPromise').length;
 }
 
-test('calls of directories that hang keep one thread, and abandoned ones never begin', { skip: lacks('Linux') }, async (t) => {
-  const root = await temporaryDirectory(t);
+test('calls of directories that hang keep one thread, and abandoned ones never begin', {
+  skip: lacks('Linux'),
+}, async (t) => {
+  const root = temporaryDirectory(t);
   const [pipe, file] = [join(root, 'pipe'), join(root, 'file')];
   // Opening a pipe blocks its thread, as every call of a hard NFS mount does without its server.
   execFileSync('mkfifo', [pipe]);
@@ -35,7 +37,9 @@ test('calls of directories that hang keep one thread, and abandoned ones never b
     abandon.abort();
     for (const other of others) await assert.rejects(other, { name: 'AbortError' });
     const call = { signal: new AbortController().signal };
-    void directoryStore(root).probe('none', call).then(() => (isNextOver = true));
+    void directoryStore(root)
+      .probe('none', call)
+      .then(() => (isNextOver = true));
     assert.ok(await stampOf({ certificateFile: file, keyFile: file, caFile: file }));
     assert.equal(isNextOver, false, 'the first call still has its thread');
   } finally {
@@ -47,7 +51,7 @@ test('calls of directories that hang keep one thread, and abandoned ones never b
 });
 
 test('certificates are not looked at while another call for credentials hangs', async (t) => {
-  const path = await temporaryDirectory(t);
+  const path = temporaryDirectory(t);
   const hanging = Promise.withResolvers<void>();
   void inCredentialsThread(() => hanging.promise);
   const countBefore = fileCallCount();

@@ -9,7 +9,6 @@ import { mapCodec, mapCommandCodec, rangeStepCodec } from '../../src/cluster/map
 import { genesisState } from '../../src/cluster/system-state.ts';
 import { endsTopic } from '../../src/node/api/backup/known-ends.ts';
 import { surveyTopic } from '../../src/node/api/backup/member-survey.ts';
-import { recoveredStoreCodec } from '../../src/node/shared/formats/recovered-store.ts';
 import { packCut } from '../../src/node/api/backup/memory-format.ts';
 import { silenceTopic } from '../../src/node/api/backup/paused.ts';
 import { memoryTopic } from '../../src/node/api/backup/progress-exchange.ts';
@@ -33,6 +32,7 @@ import { agesCodec } from '../../src/node/replica/sessions/ages.ts';
 import { noticesCodec } from '../../src/node/replica/sleep/pulses.ts';
 import { newMemoryWatch } from '../../src/node/replica/state/memory.ts';
 import { holdsCodec } from '../../src/node/shared/formats/holds.ts';
+import { recoveredStoreCodec } from '../../src/node/shared/formats/recovered-store.ts';
 import { skipsCodec, stopsCodec } from '../../src/node/shared/formats/skips.ts';
 import { spacesCodec } from '../../src/node/shared/formats/spaces.ts';
 import {

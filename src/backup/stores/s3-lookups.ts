@@ -6,24 +6,25 @@
 import dns, { type LookupAddress } from 'node:dns';
 import type { LookupFunction } from 'node:net';
 
-/** The lookups that have not returned. A store has one host, so this stays small. */
-const runningLookups = new Map<string, Promise<LookupAddress[]>>();
+type Listener = (error: NodeJS.ErrnoException | null, addresses: LookupAddress[]) => void;
+
+/**
+ * Who waits for each lookup that has not returned. A store has one host, and the resolver gives up
+ * within minutes, so this stays small.
+ */
+const listenersByHost = new Map<string, Listener[]>();
 
 /** For the option `lookup` of a request. */
 export const sharedLookup: LookupFunction = (host, options, callback) => {
-  const lookup =
-    runningLookups.get(host) ??
-    new Promise<LookupAddress[]>((resolve, reject) =>
-      dns.lookup(host, { ...options, all: true }, (error, addresses) =>
-        error ? reject(error) : resolve(addresses),
-      ),
-    ).finally(() => runningLookups.delete(host));
-  runningLookups.set(host, lookup);
-  lookup.then(
-    (addresses) =>
-      options.all
-        ? callback(null, addresses)
-        : callback(null, addresses[0]?.address ?? '', addresses[0]?.family),
-    (error: NodeJS.ErrnoException) => callback(error, ''),
-  );
+  const listeners = listenersByHost.get(host) ?? [];
+  listeners.push((error, addresses) => {
+    if (error || options.all) callback(error, addresses);
+    else callback(error, addresses[0]?.address ?? '', addresses[0]?.family);
+  });
+  if (listeners.length > 1) return;
+  dns.lookup(host, { ...options, all: true }, (error, addresses) => {
+    listenersByHost.delete(host);
+    for (const listener of listeners) listener(error, addresses);
+  });
+  listenersByHost.set(host, listeners);
 };

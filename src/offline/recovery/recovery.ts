@@ -3,10 +3,9 @@
 // keys, rewrites those logs for the new cluster, and reports what may be lost. Every new member
 // gets the same logs. `directories.ts` does the work with files.
 
-import { encode } from '../../base/codec.ts';
-import { recoveredStoreCodec } from '../../node/shared/formats/recovered-store.ts';
 import { must } from '../../base/assert.ts';
 import { utf8Bytes } from '../../base/bytes.ts';
+import { encode } from '../../base/codec.ts';
 import { genesisState, type SystemState } from '../../cluster/system-state.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
 import { checkAttempt, gapEndAfter } from '../../node/shared/formats/gaps.ts';
@@ -18,6 +17,7 @@ import {
   restoredGenesis,
 } from '../../node/shared/formats/genesis-record.ts';
 import { encodeNumber, metaKeys } from '../../node/shared/formats/meta.ts';
+import { recoveredStoreCodec } from '../../node/shared/formats/recovered-store.ts';
 import { encodeSpaces } from '../../node/shared/formats/spaces.ts';
 import { checkMembers } from '../../node/shared/options.ts';
 import type { SnapshotStore } from '../../ports/snapshot-store.ts';
@@ -29,7 +29,13 @@ import { type Contents, gapTableOf, logItems, writeSnapshots } from './contents.
 import { type Layout, layOut } from './layout.ts';
 import { lossWarnings, withRecoverySteps } from './lost-message-delivery.ts';
 import { lossesOf, type UnsettledMessage } from './messages.ts';
-import { mayStoreHaveLostEntries, type Prospect, prospectOf, type Warning, warningsOf } from './prospects.ts';
+import {
+  mayStoreHaveLostEntries,
+  type Prospect,
+  prospectOf,
+  type Warning,
+  warningsOf,
+} from './prospects.ts';
 import { withoutSuperseded } from './superseded.ts';
 import { type OldStore, type Survivor, survivorsIn } from './survivors.ts';
 import { timelinesOf } from './timelines.ts';

@@ -12,7 +12,8 @@ import { backupAccessTable } from './backup.ts';
 import { defaultPartitionCount } from './cluster.ts';
 import { discovery } from './discovery.ts';
 import type { OptionRow } from './table.ts';
-import { asWritten,
+import {
+  asWritten,
   booleanFlag,
   byteCount,
   choice,

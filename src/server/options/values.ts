@@ -49,12 +49,12 @@ export function duration(
 }
 
 /** Checks an amount, but keeps its text, for an option whose spelling matters. */
-export function asWritten({ schema, format: _, ...help }: OptionValue<number>): OptionValue<string> {
+export function asWritten(value: OptionValue<number>): OptionValue<string> {
   const check = v.rawCheck<unknown>(({ dataset, addIssue }) => {
-    const [issue] = v.safeParse(schema, dataset.value).issues ?? [];
+    const [issue] = v.safeParse(value.schema, dataset.value).issues ?? [];
     if (issue !== undefined) addIssue({ message: issue.message });
   });
-  return { ...help, schema: v.pipe(v.unknown(), check, v.transform(String)) };
+  return { ...value, schema: v.pipe(v.unknown(), check, v.transform(String)), format: String };
 }
 
 /** A number of bytes, which the help also shows in larger units. */

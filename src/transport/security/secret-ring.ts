@@ -2,7 +2,6 @@
 // it changes, so that secrets can be replaced without a restart. secret-proof.ts uses them. Secrets
 // are kept as key objects of node:crypto, which do not show their bytes when they are printed.
 
-import { inCredentialsThread } from '../../ports/thread-pool.ts';
 import { createSecretKey, type KeyObject } from 'node:crypto';
 import { constants, type FileHandle, open } from 'node:fs/promises';
 import { assert } from '../../base/assert.ts';
@@ -12,6 +11,7 @@ import { isError } from '../../base/thrown.ts';
 import { decodeTextFile } from '../../base/written-text.ts';
 import type { Clock, Timer } from '../../ports/clock.ts';
 import type { Observer } from '../../ports/observer.ts';
+import { inCredentialsThread } from '../../ports/thread-pool.ts';
 
 /** Characters of the shortest secret: attackers can test guesses offline. */
 const secretCharsMin = 32;

@@ -4,11 +4,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { backupSettings } from '../../../src/backup/options.ts';
-import { newestRecord } from '../../simulation/models/support/newest-record.ts';
-import { objectsOf } from '../../simulation/models/support/restores.ts';
 import type { ServeOptions } from '../../../src/server/options/serve.ts';
 import { backupOf as optionOf } from '../../../src/server/serve/backup.ts';
 import { systemClock } from '../../../src/time/system-clock.ts';
+import { newestRecord } from '../../simulation/models/support/newest-record.ts';
+import { objectsOf } from '../../simulation/models/support/restores.ts';
 import { opened, write } from '../../support/backups.ts';
 import {
   backupOf,
@@ -113,11 +113,14 @@ for (const repair of ['rebuild', 'rebuild and crash', 'removal'])
     for (const nodeId of 'bc') await cluster.restart(nodeId, settings);
     await cluster.makeLeader('b', 0);
     await cluster.run(5_000);
-    const restored = async (): Promise<number[]> => [...new Set(await countsAt(store, dateOf(cluster)))];
+    const restored = async (): Promise<number[]> => [
+      ...new Set(await countsAt(store, dateOf(cluster))),
+    ];
     assert.deepEqual(await restored(), [9]);
-    if (repair === 'removal') await cluster.drive(cluster.node('b').remove('a'));
+    if (repair === 'removal') await cluster.drive(cluster.node('a').leave());
     else await cluster.drive(cluster.node('b').rebuild(1, { nodeId: 'a', from: 'b' }));
-    if (repair === 'rebuild and crash') await Promise.all(['a', 'b'].map((id) => cluster.restart(id, settings)));
+    if (repair === 'rebuild and crash')
+      await Promise.all(['a', 'b'].map((id) => cluster.restart(id, settings)));
     await cluster.run(15_000);
     assert.deepEqual(await restored(), [1]);
     const { size } = store.objects;

@@ -16,7 +16,7 @@ function machineOn(indexes: number[]): StateMachine {
     apply: (entries) => entries.map(({ index }) => indexes.push(index)),
     snapshot: () => Buffer.from(JSON.stringify(indexes)),
     async restore(data) {
-      indexes.splice(0, Infinity, ...JSON.parse(Buffer.from(await data.bytes()).toString()));
+      indexes.splice(0, Infinity, ...(JSON.parse(Buffer.from(await data.bytes()).toString()) as number[]));
     },
     appliedIndex: () => indexes.at(-1) ?? 0,
   };
@@ -40,7 +40,10 @@ async function survivor(): Promise<{ stores: OldStore[]; indexes: number[] }> {
 
 function stopsOf(cluster: NodeCluster): string[] {
   return cluster.nodeIds.filter((nodeId) =>
-    cluster.seat(nodeId).layers?.replicas.partitions.get(1)?.stopError?.message.includes('different stores'),
+    cluster
+      .seat(nodeId)
+      .layers?.replicas.partitions.get(1)
+      ?.stopError?.message.includes('different stores'),
   );
 }
 
@@ -52,7 +55,7 @@ for (const [counts, refused] of [
 ] as const)
   test(`of members whose stores have ${counts.join(', ')} writes, only a majority with one store applies more`, async () => {
     const { stores, indexes } = await survivor();
-    const own = new Map([...'abc'].map((id, at) => [id, indexes.slice(0, counts[at])]));
+    const own = new Map(['a', 'b', 'c'].map((id, at) => [id, indexes.slice(0, counts[at])]));
     await using fresh = nodeCluster({ machine: (id) => machineOn(own.get(id) ?? []) });
     await recoverInto(fresh, stores);
     await fresh.run(2_000);

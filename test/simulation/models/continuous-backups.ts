@@ -95,7 +95,8 @@ export const model: Model<KeyValueMachine, keyof typeof counters> = {
           const { state, backup } = node.status({ limit: 0 });
           return state !== 'running' || 1.1 * (backup?.ageMs ?? 0) < run.nowMs() - completeMs;
         };
-        while (!running.every(isCurrent) && run.nowMs() < completeMs + 20_000 + timeoutMs) await run.sleep(200);
+        while (!running.every(isCurrent) && run.nowMs() < completeMs + 20_000 + timeoutMs)
+          await run.sleep(200);
         run.check(running.every(isCurrent), 'In a healthy cluster, the backup catches up', () =>
           JSON.stringify(running.map(({ node }) => node.status({ limit: 0 }).backup)),
         );

@@ -24,7 +24,13 @@ export async function* entriesIn(
   // the members have compacted.
   const timeoutMs = retryingMs(work.api);
   const options = signal === undefined ? { timeoutMs } : { timeoutMs, signal };
-  const cursor: Cursor = { partitionId, options, outlivesReplica: true, nextIndex: afterIndex + 1, peer: undefined };
+  const cursor: Cursor = {
+    partitionId,
+    options,
+    outlivesReplica: true,
+    nextIndex: afterIndex + 1,
+    peer: undefined,
+  };
   const earlyPages: EarlyPage[] = [];
   while (cursor.nextIndex <= throughIndex) {
     const { nextIndex } = cursor;

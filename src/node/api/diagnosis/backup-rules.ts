@@ -10,13 +10,18 @@ import type { Facts } from './facts.ts';
 
 export function backupFindings({ backup, ownReport }: Facts): Finding[] {
   if (backup === undefined) return [];
-  return [...behindFindings(backup, ownReport.nodeId), ...lossFindings(backup), ...keepFindings(backup)];
+  return [
+    ...behindFindings(backup, ownReport.nodeId),
+    ...lossFindings(backup),
+    ...keepFindings(backup),
+  ];
 }
 
 function keepFindings({ to, keep, keeps, keepAmbiguity, isSurveyOverdue }: BackupFacts): Finding[] {
   const periodsMs = new Set(keeps.values());
   const hasUnknown = periodsMs.delete(undefined);
-  if (periodsMs.size <= 1 && !periodsMs.has(Infinity) && !(hasUnknown && isSurveyOverdue)) return [];
+  if (periodsMs.size <= 1 && !periodsMs.has(Infinity) && !(hasUnknown && isSurveyOverdue))
+    return [];
   const evidence = [...keeps].map(([nodeId, keepMs]) => {
     if (keepMs === undefined)
       return `node ${nodeId} has not told its period: it is down, or runs an earlier release`;

@@ -8,7 +8,6 @@
 // node's metadata keeps that index, with the name of the snapshot. Nor is there any for the
 // database of a service, which is durable when its restore ends.
 
-import { recoveredStoreIn } from './recovered-store.ts';
 import { utf8Bytes, utf8Text } from '../../../base/bytes.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -16,6 +15,7 @@ import { isRebuiltName, metaKeys, receivedPosition } from '../../shared/index.ts
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { storeMeta } from '../storage/queue.ts';
+import { recoveredStoreIn } from './recovered-store.ts';
 
 /** Whether a store that reports `index` may have the state that the base's snapshot replaces. */
 export function isStoreUncertain(partition: Partition, index: LogIndex): boolean {

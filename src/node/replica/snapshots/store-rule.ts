@@ -61,7 +61,8 @@ export function judgeStore(replicas: Replicas, partition: Partition, found: Foun
     throw storeAhead(partition, found.index);
   }
   if (!hasState) noteRecoveredStore(replicas, partition, { status: 'absent', index: 0 });
-  else if (index < throughIndex) noteRecoveredStore(replicas, partition, { status: 'proposed', index });
+  else if (index < throughIndex)
+    noteRecoveredStore(replicas, partition, { status: 'proposed', index });
   // The replay at a restart does not wait for the agreement, so the store may have new entries.
   if (snapshots.recoveredStore?.status === 'proposed')
     snapshots.storeAhead ??= { index: found.index, logIndex: throughIndex };
@@ -102,7 +103,8 @@ export function reviewStoreAhead(replicas: Replicas, partition: Partition): void
   const { recoveredStore } = snapshots;
   if (recoveredStore?.status === 'proposed') {
     if (replicas.node.isReplaying || partition.applyState.stage !== 'ready') return;
-    const agreement = (): Promise<void> => awaitAgreedStore(replicas, partition, recoveredStore.index);
+    const agreement = (): Promise<void> =>
+      awaitAgreedStore(replicas, partition, recoveredStore.index);
     return void pauseApplying(replicas, partition, 'openingStore', agreement);
   }
   const isCommitted = wasCommitted(replicas, partition, logIndex);

@@ -1,11 +1,10 @@
 // The state that a partition keeps for snapshots, checkpoints and log retention.
 
-import type { RecoveredStore } from '../../shared/index.ts';
 import { LazySet } from '../../../base/lazy-collections.ts';
 import type { SnapshotWriter } from '../../../ports/snapshot-store.ts';
 import type { NodeId, SnapshotIdentity } from '../../../ports/transport.ts';
 import type { InstallSnapshot, LogIndex, ReplicaId, Snapshot, Term } from '../../../raft/types.ts';
-import type { SnapshotDescriptor, Wait } from '../../shared/index.ts';
+import type { RecoveredStore, SnapshotDescriptor, Wait } from '../../shared/index.ts';
 
 /** A backup that waits for a stored snapshot at `index` or later. */
 export interface SnapshotWait {
