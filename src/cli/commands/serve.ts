@@ -3,12 +3,11 @@
 
 import type { Command } from 'commander';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
-import { exitProcess } from '../../ports/thread-pool.ts';
 import { readServeOptions, type ServeOptions } from '../../server/options/serve.ts';
 import { configOption, serveOptionTable } from '../../server/options/serve-table.ts';
 import { importOwn } from '../../server/own-modules.ts';
 import { backupOf } from '../../server/serve/backup.ts';
-import { ownPosition } from '../../supervisor/index.ts';
+import { exitProcess, ownPosition } from '../../supervisor/index.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { badOption } from '../arguments.ts';
 import { addCommand, addOptions } from '../command.ts';

@@ -16,7 +16,8 @@ function machineOn(indexes: number[]): StateMachine {
     apply: (entries) => entries.map(({ index }) => indexes.push(index)),
     snapshot: () => Buffer.from(JSON.stringify(indexes)),
     async restore(data) {
-      indexes.splice(0, Infinity, ...(JSON.parse(Buffer.from(await data.bytes()).toString()) as number[]));
+      const restored = JSON.parse(Buffer.from(await data.bytes()).toString()) as number[];
+      indexes.splice(0, Infinity, ...restored);
     },
     appliedIndex: () => indexes.at(-1) ?? 0,
   };

@@ -23,7 +23,7 @@ type Run = ModelRun<keyof typeof counters>;
 
 /** Shorter than most runs. */
 const keepMs = 10_000;
-/** Longer than the delays of a working store, and so short that a run outlasts a call that hangs. */
+/** Longer than the delays of a working store, but a run outlasts a call that hangs. */
 const timeoutMs = 5_000;
 
 export const model: Model<KeyValueMachine, keyof typeof counters> = {

@@ -1,4 +1,4 @@
-// Spreads two things that a continuous backup must know of all members, even of those that are down:
+// Spreads two things that a continuous backup must know of all members, even of absent ones:
 //
 // - Each member's retention period (`keep`). The longest counts, and nothing is deleted while one
 //   is unknown or ambiguous.
