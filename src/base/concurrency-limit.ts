@@ -16,7 +16,7 @@ export type ConcurrencyLimit = <Result>(
 /** The part of an `AbortSignal` that a limit uses. */
 interface Cancellation {
   throwIfAborted(): void;
-  readonly reason: unknown;
+  readonly reason: Error;
   addEventListener(type: 'abort', listener: () => void): void;
   removeEventListener(type: 'abort', listener: () => void): void;
 }
@@ -34,7 +34,7 @@ export function concurrencyLimit(countMax: number): ConcurrencyLimit {
       };
       const leave = (): void => {
         waiting.delete(begin);
-        reject(signal?.reason as Error);
+        if (signal !== undefined) reject(signal.reason);
       };
       signal?.addEventListener('abort', leave);
       waiting.add(begin);
