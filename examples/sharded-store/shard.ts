@@ -17,6 +17,8 @@ const prefixOf = (hash: number) => hash.toString(16).padStart(9, '0');
 const rowOf = (key: string) => prefixOf(hashOfKey(key)) + key;
 const rowsIn = (range: Hashes) => ({ gte: prefixOf(range.fromHash), lt: prefixOf(range.endHash) });
 const lineOf = (row: unknown) => `${JSON.stringify(row)}\n`;
+// Every write is synced, because in LevelDB a synced write does not make earlier ones durable.
+const synced = { sync: true };
 
 export class Shard implements StateMachine {
   readonly concurrentSnapshots = true;
@@ -31,7 +33,7 @@ export class Shard implements StateMachine {
     return this.db.close();
   }
 
-  /** Writes the changes and the index in one batch, without a sync: the log has the entries. */
+  /** Writes the changes and the index in one batch. */
   async apply(entries: readonly CommittedEntry[]): Promise<void> {
     const changes = new Map<string, string | undefined>();
     for (const { index, type, data } of entries) {
@@ -46,14 +48,13 @@ export class Shard implements StateMachine {
       [...changes].map(([key, value]) =>
         value === undefined ? { type: 'del', key } : { type: 'put', key, value },
       ),
+      synced,
     );
   }
 
-  /** The node drops the entries up to this index from its log, so it is synced first. */
+  /** The node drops the entries up to this index from its log, so they must be durable. */
   async appliedIndex(): Promise<number> {
-    const index = (await this.db.get('index')) ?? '0';
-    await this.db.put('index', index, { sync: true });
-    return Number(index);
+    return Number((await this.db.get('index')) ?? '0');
   }
 
   async query(key: Uint8Array): Promise<Uint8Array> {
@@ -79,8 +80,8 @@ export class Shard implements StateMachine {
 
   /** The index is 0 until all rows are there, so the node repeats a restore that a crash ends. */
   async restore(data: SnapshotData): Promise<void> {
-    await this.db.del('index', { sync: true });
-    await this.db.put('index', await this.#replace(allHashes, data), { sync: true });
+    await this.db.del('index', synced);
+    await this.db.put('index', await this.#replace(allHashes, data), synced);
   }
 
   /** The index in `data` is that of another partition, and is ignored. */
@@ -91,12 +92,18 @@ export class Shard implements StateMachine {
     index?: number,
   ): Promise<void> {
     await this.#replace(range, data);
-    if (index !== undefined) await this.db.put('index', String(index));
+    if (index !== undefined) await this.db.put('index', String(index), synced);
   }
 
   /** @returns the index in `data` */
   async #replace(range: Hashes, data: SnapshotData | undefined): Promise<string> {
-    await this.db.clear(rowsIn(range));
+    // `clear` cannot sync, so the rows are deleted in batches.
+    const old = this.db.keys(rowsIn(range));
+    for (let keys = await old.nextv(4_096); keys.length > 0; keys = await old.nextv(4_096)) {
+      const deletions = keys.map((key) => ({ type: 'del' as const, key }));
+      await this.db.batch(deletions, synced);
+    }
+    await old.close();
     const decoder = new TextDecoder();
     let [index, rest] = ['0', ''];
     for await (const chunk of data ?? []) {
@@ -105,7 +112,8 @@ export class Shard implements StateMachine {
       const rows = new Map(lines.map((line) => JSON.parse(line) as [string, string]));
       index = rows.get('index') ?? index;
       rows.delete('index');
-      await this.db.batch([...rows].map(([key, value]) => ({ type: 'put', key, value })));
+      const puts = [...rows].map(([key, value]) => ({ type: 'put' as const, key, value }));
+      await this.db.batch(puts, synced);
     }
     return index;
   }

@@ -12,19 +12,18 @@ import { NodeProcess } from '../support/node-process.ts';
 import { inDirectory, read, withFreePorts } from '../support/pages.ts';
 import { until } from '../support/until.ts';
 
-/** Records its transactions, so that a copy can be given any number of them. */
+/** Records its transactions, so that a copy can be given any of them. */
 class RecordedShard extends Shard {
-  readonly writes: ((db: Shard['db']) => Promise<void>)[] = [];
-  syncedCount = 0;
+  readonly writes: { isSynced: boolean; repeat(db: Shard['db']): Promise<void> }[] = [];
 
   override async openReplicaStore(directory: string): Promise<void> {
     await super.openReplicaStore(directory);
-    this.db.on('clear', (range: object) => this.writes.push((db) => db.clear(range)));
+    this.db.on('clear', (range: object) =>
+      this.writes.push({ isSynced: false, repeat: (db) => db.clear(range) }),
+    );
     this.db.on('write', (batch: { type: 'put'; key: string; value: string; sync?: boolean }[]) => {
-      this.writes.push((db) =>
-        db.batch(batch.map(({ type, key, value }) => ({ type, key, value }))),
-      );
-      if (batch[0]?.sync) this.syncedCount = this.writes.length;
+      const changes = batch.map(({ type, key, value }) => ({ type, key, value }));
+      this.writes.push({ isSynced: batch[0]?.sync === true, repeat: (db) => db.batch(changes) });
     });
   }
 }
@@ -39,12 +38,16 @@ stateMachineContract<RecordedShard>(
     }),
     query: (random) => Buffer.from(`key-${random.below(40)}`),
     state: ({ db }) => db.iterator({ lt: 'index' }).all(),
-    async losePower({ writes, syncedCount }, work, newMachine) {
+    // The power fails after any write of `work`. LevelDB may then lose every write that was not
+    // synced itself, even if a later one was.
+    async losePower({ writes }, work, newMachine) {
+      const firstCount = writes.length;
       await work();
       const survivors = [];
-      for (let count = syncedCount; count <= writes.length; count++) {
+      for (let count = firstCount; count <= writes.length; count++) {
         const survivor = await newMachine();
-        for (const write of writes.slice(0, count)) await write(survivor.db);
+        for (const write of writes.slice(0, count))
+          if (write.isSynced) await write.repeat(survivor.db);
         survivors.push(survivor);
       }
       return survivors;
