@@ -27,7 +27,7 @@ export function rolledBack(failed: OpenDatabase): OpenDatabase {
   const { raw } = connection;
   connection.failure = undefined;
   if (raw.isTransaction) raw.exec('ROLLBACK');
-  log.dropUncommitted();
+  log.noteRollback();
   if (raw.prepare("SELECT 1 FROM pragma_database_list WHERE name = 'source'").get() !== undefined)
     raw.exec('DETACH source');
   raw.exec('PRAGMA foreign_keys = ON');

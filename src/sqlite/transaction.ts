@@ -288,7 +288,7 @@ export class Transaction {
     const { connection, own, log } = this.#database;
     connection.failure = undefined;
     if (connection.raw.isTransaction) connection.step('ROLLBACK');
-    log.dropUncommitted();
+    log.noteRollback();
     own.reload();
   }
 

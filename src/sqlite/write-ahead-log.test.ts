@@ -1,14 +1,14 @@
 // The size to which a checkpoint cuts SQLite's write-ahead log.
 
 import assert from 'node:assert/strict';
-import { mkdtempSync, rmSync, statSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync, statSync, utimesSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { Connection } from './connection.ts';
 import { inlineDisk } from './disk.ts';
 import type { Files } from './files.ts';
-import { WriteAheadLog, walLimits, walSettings } from './write-ahead-log.ts';
+import { WriteAheadLog, walLimits, walSettings, writeLogAgain } from './write-ahead-log.ts';
 
 const small = { usualBytes: 50_000, busyBytesMax: 200_000, freeBytesMin: 0 };
 
@@ -42,7 +42,7 @@ async function checkpointed(
   write(300_000);
   const size = () => log.runExclusive(async () => statSync(`${path}-wal`).size);
   await log.checkpoint();
-  return { log, size };
+  return { log, size, files, connection };
 }
 
 test('a log that grows during its checkpoint stays longer, until the writes end', async (t) => {
@@ -68,4 +68,42 @@ test('a log without such load keeps its usual size', async (t) => {
 test('a log on a disk with little room keeps its usual size', async (t) => {
   const { size } = await checkpointed(t, 40_000, { ...small, freeBytesMin: Infinity });
   assert.equal(await size(), small.usualBytes);
+});
+
+/** Begins a transaction that is too large for the cache, so that its pages are in the log. */
+function spill({ raw }: Connection): void {
+  raw.exec('PRAGMA cache_size = 1; BEGIN IMMEDIATE; INSERT INTO t VALUES (randomblob(1000000))');
+}
+
+test('the space of a transaction that was rolled back is freed', async (t) => {
+  const { log, size, connection } = await checkpointed(t, 0);
+  spill(connection);
+  connection.raw.exec('ROLLBACK');
+  log.noteRollback();
+  assert.equal(await size(), small.usualBytes);
+});
+
+test('a rollback leaves the pages alone that another program has written to the log', async (t) => {
+  const { log, size, files } = await checkpointed(t, 0);
+  const other = new Connection(files.path);
+  t.after(() => other.close());
+  spill(other);
+  log.noteRollback();
+  await size();
+  other.raw.exec('COMMIT');
+  assert.equal(other.raw.prepare('PRAGMA integrity_check').get()?.integrity_check, 'ok');
+});
+
+test('a log is written again unchanged, but not while another program writes it', async (t) => {
+  const { files, connection } = await checkpointed(t, 40_000);
+  const path = `${files.path}-wal`;
+  const bytes = readFileSync(path);
+  utimesSync(path, 0, 0);
+  writeLogAgain(files, connection);
+  assert.notEqual(statSync(path).mtimeMs, 0);
+  assert.deepEqual(readFileSync(path), bytes);
+  const other = new Connection(files.path);
+  t.after(() => other.close());
+  spill(other);
+  assert.throws(() => writeLogAgain(files, connection), /locked/);
 });

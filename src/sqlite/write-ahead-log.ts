@@ -7,9 +7,10 @@
 // database's file does not change, so a snapshot can read it during writes; the two take turns. The
 // log is "attached" unless another program has deleted it.
 
-import { closeSync, fstatSync, ftruncateSync, openSync, statSync } from 'node:fs';
+import { closeSync, fstatSync, openSync, readSync, statSync, writeSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
+import { assert } from '../base/assert.ts';
 import { UntypedKommanderError } from '../base/errors.ts';
 import { isSystemError } from '../base/thrown.ts';
 import { loadSqlite } from '../wal/directory/node-sqlite.ts';
@@ -107,8 +108,6 @@ export class WriteAheadLog {
   #checkpointDueBytes: number = walLimits.usualBytes;
   /** The size of the log when the running checkpoint began; undefined while none is running. */
   #bytesAtCheckpointStart: number | undefined;
-  /** The log's file has no commit beyond this offset. */
-  #committedBytes: number;
   #commitCount = 0;
   #reviewedCommitCount = 0;
   #readingCount = 0;
@@ -123,7 +122,6 @@ export class WriteAheadLog {
     this.#connection = connection;
     this.#logDescriptor = openSync(`${files.path}-wal`, 'r+');
     this.#fileDescriptor = openSync(files.path, 'r+');
-    this.#committedBytes = fstatSync(this.#logDescriptor).size;
   }
 
   /** Tells long work to end, because `close` waits for it. */
@@ -180,7 +178,6 @@ export class WriteAheadLog {
   noteCommit(): void {
     this.#commitCount += 1;
     const { size, nlink } = fstatSync(this.#logDescriptor);
-    this.#committedBytes = size;
     if ((nlink === 0 && !this.isAttached()) || size <= this.#checkpointDueBytes) return;
     const checkpointing = this.checkpoint();
     if (size <= walLimits.bytesMax) return;
@@ -216,14 +213,13 @@ export class WriteAheadLog {
     return this.#checkpointing;
   }
 
-  /** After a rollback, frees the space that SQLite would keep for later transactions. */
-  dropUncommitted(): void {
-    if (this.writePause === undefined) this.#truncateToCommits();
-  }
-
-  #truncateToCommits(): void {
-    if (fstatSync(this.#logDescriptor).size > this.#committedBytes)
-      ftruncateSync(this.#logDescriptor, this.#committedBytes);
+  /**
+   * After a rollback, has a checkpoint free the space that the transaction has taken in the log.
+   * Only SQLite may shorten that file, because another program may be writing to it.
+   */
+  noteRollback(): void {
+    if (this.#isClosed || fstatSync(this.#logDescriptor).size <= this.#logSizeLimitBytes) return;
+    void this.checkpoint();
   }
 
   /** Makes all commits so far durable. A failed sync is never tried again. */
@@ -243,25 +239,11 @@ export class WriteAheadLog {
     return work().finally(unlock);
   }
 
-  /**
-   * Runs `work`, in which another process writes, while entries and checkpoints wait. It gets the
-   * function that frees the space of a transaction which that process has not committed.
-   */
-  runExternalWrite(work: (dropUncommitted: () => void) => Promise<void>): Promise<void> {
-    const drop = (): void => this.#truncateToCommits();
-    return this.runExclusive(() => this.#whileWritesWait(() => this.#track(() => work(drop))));
-  }
-
-  /**
-   * Another process is about to commit, so nothing may be cut off the log until `noteCommit`.
-   * @returns the function to call if it is certain that there was no commit
-   */
-  expectCommit(): () => void {
-    const committedBytes = this.#committedBytes;
-    this.#committedBytes = Number.POSITIVE_INFINITY;
-    return () => {
-      this.#committedBytes = committedBytes;
-    };
+  /** Runs `work`, in which another process writes, while entries and checkpoints wait. */
+  runExternalWrite(work: () => Promise<void>): Promise<void> {
+    return this.runExclusive(() => this.#whileWritesWait(() => this.#track(work))).finally(() =>
+      this.noteRollback(),
+    );
   }
 
   /** Runs `work` on other files of the database, and makes `close` wait for it. */
@@ -284,7 +266,7 @@ export class WriteAheadLog {
    * short
    */
   prepareSnapshot(): Promise<unknown> | undefined {
-    const isLong = !this.#isClosed && this.#committedBytes > fewPages * pageBytes;
+    const isLong = !this.#isClosed && fstatSync(this.#logDescriptor).size > fewPages * pageBytes;
     return isLong ? this.checkpoint() : undefined;
   }
 
@@ -357,10 +339,7 @@ export class WriteAheadLog {
       });
       this.checkAttached();
       const copy = new DatabaseSync(files.rewritePath);
-      await backup(copy, files.path, { rate: 4_096 }).finally(() => {
-        copy.close();
-        this.#committedBytes = fstatSync(this.#logDescriptor).size;
-      });
+      await backup(copy, files.path, { rate: 4_096 }).finally(() => copy.close());
     };
     return this.runExclusive(() =>
       this.#whileWritesWait(async () => {
@@ -512,7 +491,6 @@ export class WriteAheadLog {
       return hasAllCommits;
     } finally {
       resolve();
-      if (!this.#isClosed) this.#committedBytes = fstatSync(this.#logDescriptor).size;
     }
   }
 
@@ -587,6 +565,29 @@ function nextLogSizeLimit(
   const wantedBytes = Math.min(busyBytes, busyBytesMax);
   const isBusy = wantedBytes > usualBytes && files.isKept && freeBytesOf(files) >= freeBytesMin;
   return isBusy ? wantedBytes : usualBytes;
+}
+
+/**
+ * Writes the log that an earlier process has left once more, so that the next sync stores it. After
+ * a failed sync, Linux keeps the pages that it could not write, and marks them as clean. A
+ * checkpoint would do too, but a reader or a full disk may keep it from ending.
+ */
+export function writeLogAgain({ path }: Files, { raw }: Connection): void {
+  const descriptor = openSync(`${path}-wal`, 'r+');
+  try {
+    // The lock keeps other programs from changing the bytes between the read and the write.
+    raw.exec('BEGIN IMMEDIATE');
+    const chunk = new Uint8Array(1_048_576);
+    const { size } = fstatSync(descriptor);
+    for (let at = 0; at < size; ) {
+      const byteCount = readSync(descriptor, chunk, 0, chunk.byteLength, at);
+      assert(byteCount > 0, 'nobody shortens the log while it is locked');
+      at += writeSync(descriptor, chunk, 0, byteCount, at);
+    }
+  } finally {
+    if (raw.isTransaction) raw.exec('ROLLBACK');
+    closeSync(descriptor);
+  }
 }
 
 function isAt(descriptor: number, path: string): boolean {

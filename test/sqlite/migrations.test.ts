@@ -18,7 +18,7 @@ import { type Database, sqlite } from '../../src/sqlite/index.ts';
 import { migratorLimits } from '../../src/sqlite/migrations/migrator.ts';
 import { remoteLimits } from '../../src/sqlite/migrations/remote.ts';
 import { ProcessFailure, SqlProcess } from '../../src/sqlite/processes/sql-process.ts';
-import { WriteAheadLog } from '../../src/sqlite/write-ahead-log.ts';
+import { WriteAheadLog, walLimits } from '../../src/sqlite/write-ahead-log.ts';
 import { bytesOfSnapshot } from '../../src/testing/snapshot-bytes.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { anything, type SqliteReplica, sqliteReplica } from '../support/sqlite-replica.ts';
@@ -277,9 +277,11 @@ test('a failure in a process names its statement or its row, and changes nothing
 });
 
 test('a full disk moves the trial into the database, and makes the switch wait', async (t) => {
+  const { usualBytes } = walLimits;
+  walLimits.usualBytes = 8_192;
+  t.after(() => Object.assign(walLimits, { usualBytes }));
   await using replica = await filled();
   const walBytes = (): number => statSync(join(replica.directory, 'partition-1.sqlite-wal')).size;
-  const before = walBytes();
   const full = { thrown: { name: 'Error', message: 'database or disk is full', errcode: 13 } };
   const refused = new Set(['VACUUM INTO ?', 'COMMIT']);
   const sizes: number[] = [];
@@ -291,10 +293,13 @@ test('a full disk moves the trial into the database, and makes the switch wait',
     return refused.delete(sql ?? '') ? full : await ask();
   });
   await replica.machine.tryVersion(2);
-  assert.equal(walBytes(), before);
   await replica.switchTo(2);
   assert.equal(refused.size, 0);
-  assert.ok(sizes.every((size) => size <= before));
+  // Each attempt in the database finds the space of the one before it freed.
+  assert.deepEqual(
+    sizes.slice(1).map((size) => size <= walLimits.usualBytes),
+    [true, true, true],
+  );
   assert.deepEqual(await replica.read(cents), [50, 70]);
 });
 

@@ -21,12 +21,12 @@ export async function dryRunInProcess(job: Job, isLast: boolean): Promise<void> 
   const entry = { partitionId: 0, index: 0, term: 0, timestamp: 0 };
   const seed = { entry, timeMs: database.own.summary.header.timeMs };
   if (!isLast && database.log.hasSpaceForCopies() && (await tryOnCopy(job, seed))) return;
-  // `log` is SQLite's write-ahead log. `runExternalWrite` makes entries and WAL checkpoints wait
-  // while the child process writes.
-  await database.log.runExternalWrite((dropUncommitted) =>
-    inPlace(job, { seed, dropUncommitted }, (remote) =>
-      remote.runStages(dryRunStages(database, job), job.onStep),
-    ),
+  // `log` is SQLite's write-ahead log. If the dry run fills the disk, the checkpoint that frees its
+  // space must have little to copy.
+  await database.log.checkpoint();
+  // `runExternalWrite` makes entries and WAL checkpoints wait while the child process writes.
+  await database.log.runExternalWrite(() =>
+    inPlace(job, seed, (remote) => remote.runStages(dryRunStages(database, job), job.onStep)),
   );
 }
 

@@ -19,41 +19,31 @@ export interface Job {
   readonly onStep: (step: string, sql?: string) => void;
 }
 
-interface Lent {
-  readonly seed: MigrationSeed;
-  /** Frees the space in the write-ahead log that an uncommitted transaction has used. */
-  readonly dropUncommitted: () => void;
-}
-
 /** Runs `work` in a transaction, which is undone unless `work` commits it. */
 export async function inPlace(
   { database, withRemote }: Job,
-  { seed, dropUncommitted }: Lent,
+  seed: MigrationSeed,
   work: (remote: RemoteConnection) => Promise<void>,
 ): Promise<void> {
   const { files, log } = database;
-  try {
-    await withRemote(async (remote) => {
-      try {
-        log.checkAttached();
-        await remote.open(files.path, seed);
-        await remote.exec([...walSettings(files), 'BEGIN IMMEDIATE']);
-        // If the write-ahead log was deleted meanwhile, the process has made one of its own, and
-        // the node would see none of its writes.
-        log.checkAttached();
-        await remote.run(ownStatements.resetCounters);
-        await work(remote);
-      } catch (error) {
-        // Classify the error now. An exceeded quota is an I/O error to SQLite, and is recognised
-        // only while the disk is still full. After the rollback has freed space, it would look like
-        // damage.
-        if (!isFull(error, files)) throw error;
-        throw fullError((error as Error).message);
-      }
-      // The work is done, so it does not matter if the process is killed now.
-      await remote.close().catch(() => remote.end());
-    });
-  } finally {
-    dropUncommitted();
-  }
+  await withRemote(async (remote) => {
+    try {
+      log.checkAttached();
+      await remote.open(files.path, seed);
+      await remote.exec([...walSettings(files), 'BEGIN IMMEDIATE']);
+      // If the write-ahead log was deleted meanwhile, the process has made one of its own, and
+      // the node would see none of its writes.
+      log.checkAttached();
+      await remote.run(ownStatements.resetCounters);
+      await work(remote);
+    } catch (error) {
+      // Classify the error now. An exceeded quota is an I/O error to SQLite, and is recognised
+      // only while the disk is still full. After the rollback has freed space, it would look like
+      // damage.
+      if (!isFull(error, files)) throw error;
+      throw fullError((error as Error).message);
+    }
+    // The work is done, so it does not matter if the process is killed now.
+    await remote.close().catch(() => remote.end());
+  });
 }

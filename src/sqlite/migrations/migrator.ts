@@ -271,7 +271,7 @@ export class Migrator {
       );
     } catch (error) {
       this.#file.noteFailure(connection);
-      if (connection.failure === undefined) log.dropUncommitted();
+      if (connection.failure === undefined) log.noteRollback();
       throw error;
     }
   }

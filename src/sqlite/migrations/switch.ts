@@ -58,7 +58,7 @@ export function switchRemotely(job: Job, switchEntry: SwitchEntry): Promise<void
   const { connection, own, versions, log } = database;
   // `log` is SQLite's write-ahead log. `runExternalWrite` makes entries and WAL checkpoints wait
   // while the child process writes.
-  return log.runExternalWrite(async (dropUncommitted) => {
+  return log.runExternalWrite(async () => {
     const rehearsal = runRehearsal(job, switchEntry);
     const seed = { entry: switchEntry.entry, timeMs: rehearsal.timeMs };
     // Remove the triggers that hash changes (`digest.ts`) now. That would be impossible once the
@@ -77,7 +77,7 @@ export function switchRemotely(job: Job, switchEntry: SwitchEntry): Promise<void
       isWatched = true;
     };
     try {
-      await inPlace(job, { seed, dropUncommitted }, async (remote) => {
+      await inPlace(job, seed, async (remote) => {
         // A child process from before a restart may have outlived its node, and committed.
         assert(own.storedIndex() < switchEntry.entry.index, 'a migration runs once');
         await remote.runStages(stagesOf(versions, span), onStep);
@@ -158,17 +158,15 @@ async function writeOwnTables(
  * the file decides whether it has.
  */
 async function commit(
-  { own, log }: OpenDatabase,
+  { own }: OpenDatabase,
   remote: RemoteConnection,
   { index }: CommittedEntry,
 ): Promise<void> {
-  const noteNoCommit = log.expectCommit();
   try {
     await remote.exec(['COMMIT']);
   } catch (error) {
     await remote.end();
     if (own.storedIndex() >= index) return;
-    noteNoCommit();
     throw error;
   }
 }
