@@ -15,6 +15,7 @@ import { checkStateDirectory, waitAtMost } from './own-stores.ts';
 import {
   claimStoreFolder,
   isForeignFolder,
+  lockStoreFolder,
   removeStoreFolder,
   storeFolderOf,
 } from './replica/index.ts';
@@ -82,6 +83,7 @@ class ManagedStore {
   #opening: Promise<void> | undefined;
   #closing: Promise<void> | undefined;
   #temporaryPath: string | undefined;
+  #unlock: (() => void) | undefined;
 
   constructor(settings: NodeSettings, machine: StateMachine, partitionId: PartitionId) {
     this.#settings = settings;
@@ -129,6 +131,7 @@ class ManagedStore {
         return await this.#openIn(this.#temporaryPath);
       }
       const { path, dataPath } = storeFolderOf(storeHome.directory, id);
+      this.#unlock = await lockStoreFolder(storeHome, id);
       if (await isForeignFolder(storeHome, id))
         throw this.#failure(
           `in ${path} belongs to another log. It is from another partition or cluster, or the log was emptied or restored. Correct the option stateDirectory. If the cluster or a backup has the data, you may move that folder away instead, and start with an empty store`,
@@ -137,6 +140,11 @@ class ManagedStore {
       await this.#openIn(dataPath);
     } catch (cause) {
       if (isKommanderError(cause, 'APPLY_FAILED')) throw cause;
+      if (isKommanderError(cause, 'WAL_LOCKED'))
+        throw this.#failure(
+          `in ${storeHome.directory} is in use by another node. Give each node a stateDirectory of its own`,
+          cause,
+        );
       throw this.#failure(
         `cannot be opened by openReplicaStore(): ${messageOf(cause)}. Check its disk. If it is damaged, move its folder out of stateDirectory, and the node rebuilds it from the log or a peer`,
         cause,
@@ -160,7 +168,11 @@ class ManagedStore {
       );
       const wasOpen = this.isOpen;
       this.isOpen = false;
-      if (wasOpen) await this.#machine.closeReplicaStore?.();
+      try {
+        if (wasOpen) await this.#machine.closeReplicaStore?.();
+      } finally {
+        this.#unlock?.();
+      }
       if (this.#temporaryPath !== undefined) discardPath(this.#temporaryPath);
     })();
     return this.#closing;

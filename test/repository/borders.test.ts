@@ -65,7 +65,16 @@ const borders: Readonly<Record<string, readonly string[]>> = {
   sqlite: ['base', 'raft/types', 'ports', 'time', 'services', 'wal/directory/node-sqlite'],
   frozen: ['base', 'ports', 'services', 'sqlite/api'],
   backup: ['base', 'raft/types', 'cluster', 'ports', 'time'],
-  node: ['base', 'raft', 'cluster', 'ports', 'time', 'services', 'backup'],
+  node: [
+    'base',
+    'raft',
+    'cluster',
+    'ports',
+    'time',
+    'services',
+    'backup',
+    'wal/directory/store-lock',
+  ],
   'worker-thread': ['base', 'services', 'raft/types', 'cluster', 'ports', 'time', 'node'],
   http: [
     'base',

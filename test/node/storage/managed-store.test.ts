@@ -81,6 +81,24 @@ async function loneNode(t: TestContext, worker: boolean) {
   return { nodes, openPaths, stateDirectory, open };
 }
 
+test('a store that another node has open is refused, and a copy of it is not', async (t) => {
+  const nodes = await realNodes(['a', 'b'], t);
+  const [shared, copy] = [temporaryDirectory(t), temporaryDirectory(t)];
+  const open = (nodeId: string, stateDirectory: string) =>
+    nodes.open(nodeId, { stateMachine: fileMachines().stateMachine, stateDirectory });
+  const [a, b] = await Promise.all([open('a', shared), open('b', temporaryDirectory(t))]);
+  await fill(a);
+  await b.close();
+  await assert.rejects(open('b', shared), {
+    code: 'APPLY_FAILED',
+    message: /in use by another node/,
+  });
+  await a.close();
+  cpSync(shared, copy, { recursive: true });
+  for (const node of await Promise.all([open('a', shared), open('b', copy)]))
+    await expectKeys(node);
+});
+
 for (const worker of [false, true]) {
   test(`stores are opened, closed and deleted through a split, a merge and restarts (worker: ${worker})`, async (t) => {
     const { open, openPaths, stateDirectory } = await loneNode(t, worker);

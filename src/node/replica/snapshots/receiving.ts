@@ -57,7 +57,13 @@ import {
 } from './resumed-transfer.ts';
 import { noteRivalPiece, reviewRival, timeRival } from './rival-transfer.ts';
 import { admitsSnapshot } from './saved-index.ts';
-import { awaitRemoval, isSnapshotNeeded, isStoreFailure, sweepSnapshots } from './stored.ts';
+import {
+  awaitRemoval,
+  isSnapshotNeeded,
+  isStoreFailure,
+  removeSnapshot,
+  sweepSnapshots,
+} from './stored.ts';
 import { agedBytes, windowBytesMax, windowBytesMin } from './window.ts';
 
 /** Size limit of a snapshot that a node accepts. */
@@ -295,7 +301,9 @@ async function receiveAll(
   receive: SnapshotReceive,
 ): Promise<void> {
   try {
-    if (receive.isFinished) return;
+    // This transfer may have waited behind one that has installed the same snapshot. Its file must
+    // then be neither written again nor discarded.
+    if (receive.isFinished || isSnapshotNeeded(partition, receive.name)) return;
     if (await isAlreadyReceived(replicas, partition, receive)) {
       if (!receive.isFinished) install(replicas, partition, receive, receive.identity);
       return;
@@ -318,7 +326,10 @@ async function receiveAll(
     // one.
     if (receive.writer !== undefined) partition.snapshots.receiveNotBeforeMs = retryAtMs(replicas);
     // A file that cannot be resumed would block every later attempt.
-    await awaitRemoval(replicas, receive.writer?.discard() ?? replicas.wal.snapshots.remove(name));
+    await awaitRemoval(
+      replicas,
+      receive.writer?.discard() ?? removeSnapshot(replicas, partition, name),
+    );
   } finally {
     replicas.snapshots.receives.delete(receive);
     if (partition.snapshots.receive === receive) partition.snapshots.receive = undefined;
@@ -337,7 +348,8 @@ async function isAlreadyReceived(
 ): Promise<boolean> {
   const { snapshots } = replicas.wal;
   const { draftName } = partition.snapshots;
-  if (draftName !== undefined && draftName !== name) await snapshots.remove(draftName);
+  if (draftName !== undefined && draftName !== name)
+    await removeSnapshot(replicas, partition, draftName);
   partition.snapshots.draftName = name;
   if (draftName !== name) return false;
   const stored = await snapshots.list();
@@ -353,7 +365,7 @@ async function isAlreadyReceived(
     return true;
   } catch (error) {
     if (!isKommanderError(error, 'SNAPSHOT_CORRUPT')) throw error;
-    await snapshots.remove(name);
+    await removeSnapshot(replicas, partition, name);
     return false;
   }
 }
@@ -468,7 +480,7 @@ export function dropPassedDraft(replicas: Replicas, partition: Partition): void 
   if (receive !== undefined && receive.identity.index <= baseIndex) endSnapshotReceive(partition);
   partition.snapshots.draftName = undefined;
   partition.snapshots.pendingReceive = partition.snapshots.pendingReceive
-    .then(() => awaitRemoval(replicas, replicas.wal.snapshots.remove(name)))
+    .then(() => awaitRemoval(replicas, removeSnapshot(replicas, partition, name)))
     .catch((error: unknown) => stopPartition(replicas, partition, error));
 }
 

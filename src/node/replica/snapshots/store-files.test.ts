@@ -9,7 +9,13 @@ import { utf8Bytes } from '../../../base/bytes.ts';
 import type { StoreHome } from '../../../services/instance.ts';
 import { metaKeys } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
-import { claimStoreFolder, removeLeftoverFolders, storeFolderOf } from './store-files.ts';
+import {
+  claimStoreFolder,
+  lockStoreFolder,
+  removeLeftoverFolders,
+  removeStoreFolder,
+  storeFolderOf,
+} from './store-files.ts';
 
 test("a start deletes a store only if it is this log's, and its partition and replica are gone", async (t) => {
   const directory = temporaryDirectory(t);
@@ -31,4 +37,14 @@ test("a start deletes a store only if it is this log's, and its partition and re
     (await readdir(directory)).sort(),
     Object.values(kept).map((id) => `partition-${id}.store`),
   );
+});
+
+test('an empty folder that another node uses is neither taken nor deleted', async (t) => {
+  const home = { directory: temporaryDirectory(t), logIds: ['own'] } as StoreHome;
+  const unlock = await lockStoreFolder(home, 1);
+  await assert.rejects(lockStoreFolder(home, 1), { code: 'WAL_LOCKED' });
+  await assert.rejects(removeStoreFolder(home, 1), { code: 'WAL_LOCKED' });
+  unlock?.();
+  await removeStoreFolder(home, 1);
+  assert.deepEqual(await readdir(home.directory ?? ''), []);
 });

@@ -109,10 +109,23 @@ export function sweepSnapshots(replicas: Replicas, partition: Partition): void {
   for (const name of partition.snapshots.names) {
     if (isSnapshotNeeded(partition, name)) continue;
     partition.snapshots.names.delete(name);
-    awaitRemoval(replicas, replicas.wal.snapshots.remove(name)).catch((error: unknown) => {
+    awaitRemoval(replicas, removeSnapshot(replicas, partition, name)).catch((error: unknown) => {
       stopPartition(replicas, partition, error);
     });
   }
+}
+
+/**
+ * Removes a snapshot or its draft, unless it is needed. A running replica removes them in no other
+ * way: the names of received snapshots repeat, so what one transfer gives up may be what another has
+ * installed.
+ */
+export async function removeSnapshot(
+  replicas: Replicas,
+  partition: Partition,
+  name: string,
+): Promise<void> {
+  if (!isSnapshotNeeded(partition, name)) await replicas.wal.snapshots.remove(name);
 }
 
 /**
