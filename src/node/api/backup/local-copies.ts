@@ -72,6 +72,8 @@ export interface WantedCopy extends VersionedRange {
   readonly index: LogIndex;
   /** The log's entries after the copied state are held too. */
   readonly holdsLog?: boolean;
+  /** The state of a merge's sealed source is wanted, which only a rebuild has a use for. */
+  readonly isSealed?: boolean;
 }
 
 export type CopyPosition = Pick<WantedCopy, 'partitionId' | 'index'>;
@@ -142,13 +144,19 @@ export function holdLogAfter(
   return holdLog(api.replicas, partition, { fromIndex, owner });
 }
 
-function checkCanCopy(api: Api, partition: Partition, { rangeVersion, index }: WantedCopy): void {
+function checkCanCopy(
+  api: Api,
+  partition: Partition,
+  { rangeVersion, index, isSealed }: WantedCopy,
+): void {
   if (partition.stopError !== undefined) throw withoutEffect(partition.stopError);
   checkOpen(api);
   if (isDamaged(partition)) throw damageOf(partition);
+  const hasRange = isSealed
+    ? partition.keyRange.applied.version === rangeVersion
+    : isAtVersion(partition, rangeVersion);
   // After a restart, the replica may have applied less than it has told a peer.
-  if (!isAtVersion(partition, rangeVersion) || partition.applyState.lastApplied < index)
-    throw partitionMoved(partition.id);
+  if (!hasRange || partition.applyState.lastApplied < index) throw partitionMoved(partition.id);
 }
 
 async function holdState(

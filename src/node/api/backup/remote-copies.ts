@@ -87,7 +87,11 @@ export async function holdRemoteCopy(
     }
   }
   try {
-    const topic = wanted.holdsLog ? holdWithLogTopic : holdTopic;
+    const topic = wanted.holdsLog
+      ? holdWithLogTopic
+      : wanted.isSealed
+        ? holdSealedTopic
+        : holdTopic;
     // A snapshot takes as long as its state needs.
     const facts = await poll(api.peers, { deadlineMs: Infinity, signal: work.signal }, () =>
       callWithRetries(work, peer, { topic, request: { ...wanted, ...name } }),
@@ -184,7 +188,7 @@ async function catchUpAsLeader(work: BackupWork, range: VersionedRange): Promise
 /** The response is undefined until the copy is held. */
 const holdTopic: Topic<HoldName & WantedCopy, CopyFacts | undefined, Api> = {
   name: 'backup-hold',
-  request: record<HoldName & Omit<WantedCopy, 'holdsLog'>>({
+  request: record<HoldName & Omit<WantedCopy, 'holdsLog' | 'isSealed'>>({
     ...holdName,
     rangeVersion: whole,
     index: whole,
@@ -209,6 +213,12 @@ const holdWithLogTopic: typeof holdTopic = {
   ...holdTopic,
   name: 'backup-hold-with-log',
   answer: (api, request, from) => holdTopic.answer(api, { ...request, holdsLog: true }, from),
+};
+
+const holdSealedTopic: typeof holdTopic = {
+  ...holdTopic,
+  name: 'backup-hold-sealed',
+  answer: (api, request, from) => holdTopic.answer(api, { ...request, isSealed: true }, from),
 };
 
 const versionTopic: Topic<CopyPosition, number, Api> = {
@@ -252,6 +262,7 @@ export const backupTopics: readonly Topic<unknown, unknown, Api>[] = [
   locateTopic,
   holdTopic,
   holdWithLogTopic,
+  holdSealedTopic,
   versionTopic,
   pieceTopic,
   renewTopic,

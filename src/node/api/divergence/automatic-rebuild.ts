@@ -6,7 +6,6 @@
 import { doubled } from '../../../base/backoff.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import { messageOf } from '../../../base/thrown.ts';
-import { changeOf } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { isConnected } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
@@ -26,7 +25,7 @@ import { nowMs } from '../../shared/index.ts';
 import type { Api, RebuildState } from '../state/context.ts';
 import { verifyOne } from './comparison-on-demand.ts';
 import { writeDivergedStateFile } from './diverged-state-file.ts';
-import { notRebuiltError, rebuildFrom, rebuildMsMax } from './rebuild.ts';
+import { mustAwaitChange, notRebuiltError, rebuildFrom, rebuildMsMax } from './rebuild.ts';
 
 export const healingLimits = {
   /** Attempts for one replica. The pause after each doubles, from one election timeout. */
@@ -92,12 +91,12 @@ export function replicasInDoubt({ replicas }: Api): Partition[] {
 
 /**
  * The nodes to rebuild from; for a damaged replica, the leader comes first. The list is empty
- * without a leader or during a split or merge, so that no attempt is wasted.
+ * without a leader or while a split or merge must end first, so that no attempt is wasted.
  */
 function sourcesOf(api: Api, partition: Partition): NodeId[] {
   const leader = leaderNode(api.replicas, partition);
   if (leader === undefined || !hasOtherVoter(partition)) return [];
-  if (changeOf(api.cluster.map, partition.id) !== undefined) return [];
+  if (mustAwaitChange(api, partition)) return [];
   if (!isDamaged(partition))
     return trustedSources(api.replicas, partition).filter((nodeId) =>
       isConnected(api.peers, nodeId),
