@@ -2,7 +2,7 @@
 // power cut that spoils the whole block that was being written.
 
 import assert from 'node:assert/strict';
-import { cp, open, readdir } from 'node:fs/promises';
+import { cp, open, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { inDirectory } from '../../test/support/sqlite-files.ts';
@@ -15,6 +15,7 @@ import {
 } from '../testing/simulation/platform/simulated-files.ts';
 import { blockBytes, blockStart } from './files/direct-writes.ts';
 import type { Files } from './files/files.ts';
+import { asideName } from './rocksdb/recovery.ts';
 import { rocksdbWal } from './rocksdb.ts';
 import { tryReadRecord } from './segment/record.ts';
 import { syncProofOffset } from './segment/sync-proof.ts';
@@ -167,6 +168,8 @@ test('RocksDB reports a spoiled end of its log, and no other (slow)', () =>
     for (let count = 0; count < 10; count++) await wal.write(noted('note', 4_000));
     await wal.close();
     await cp(path, copy, { recursive: true });
+    // After a power loss, there is no mark of a graceful stop.
+    await rm(join(copy, asideName), { recursive: true });
     const log = must(
       (await readdir(copy)).find((name) => name.endsWith('.log')),
       'it has one',

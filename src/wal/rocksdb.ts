@@ -178,8 +178,9 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
       }
     },
     read: readLog,
-    unblockReads: ({ interruption }) => interruption?.end(),
-    close: (store, isHealthy) => closeStore(store, isHealthy).finally(() => lock?.unlock()),
+    stop: ({ interruption }) => interruption?.end(),
+    close: (store, isHealthy) =>
+      closeStore(store, location, isHealthy).finally(() => lock?.unlock()),
   });
   return portable(wal, { module: import.meta.url, factory: 'rocksdbWal', options: known });
 }

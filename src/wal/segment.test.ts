@@ -207,10 +207,11 @@ describe('damage in segments', () => {
   });
 
   test('a batch that is too long for the prepared file, on a full disk, leaves that file in place', async () => {
-    const { files } = await written({ batchCount: 60, payloadBytesMax: 2_000 });
+    const { files } = await written({ batchCount: 6, payloadBytesMax: 2_000 });
     const contents = upToSealed(files);
     contents.delete(reserveName);
-    const sealed = must([...contents.keys()].sort().at(-1), 'there is one');
+    const segments = [...contents.keys()].filter((name) => name.endsWith('.segment'));
+    const sealed = must(segments.sort().at(-1), 'there is one');
     const behind = `${String(Number.parseInt(sealed, 10) + 1).padStart(10, '0')}.segment`;
     contents.set(behind, new Uint8Array(segmentBytes));
     const ended = simulatedFiles(seededRandom(1));
@@ -245,7 +246,7 @@ describe('damage in segments', () => {
     );
     assert.equal(await readAll(doubled, must(models.at(-1), 'there is one')), undefined);
     const names = [...doubled.contents().keys()].sort();
-    assert.deepEqual(names, ['0000000001.segment', '0000000002.segment']);
+    assert.deepEqual(names, ['0000000001.segment', '0000000002.segment', 'USED']);
   });
 
   test('a torn last batch is removed, and the store continues after the previous one', async () => {

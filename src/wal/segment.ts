@@ -11,12 +11,12 @@ import { directoryFiles, nodeFiles } from './directory/node-files.ts';
 import { type StoreFormat, storePath } from './directory/store-directory.ts';
 import { storeShell } from './engine/store-shell.ts';
 import type { Files } from './files/files.ts';
-import { newCleaner } from './segment/cleaner.ts';
+import { type CleanedStore, newCleaner } from './segment/cleaner.ts';
 import { readEntries } from './segment/entries.ts';
 import { findStore, metadataValue } from './segment/open.ts';
-import { checkFreeSpace } from './segment/room.ts';
+import { checkFreeSpace, cleaningBytesOf } from './segment/room.ts';
 import { closeFile, newStore, type SegmentStore } from './segment/store.ts';
-import { markCleanShutdown, type OpenStore, writeBatch } from './segment/write.ts';
+import { markCleanShutdown, writeBatch } from './segment/write.ts';
 import { fileSnapshots } from './snapshots/snapshot-files.ts';
 
 /** Where `segmentWal` keeps its files, and how large they are. */
@@ -56,28 +56,34 @@ export function segmentWal(options: SegmentWalOptions): Wal {
   ]);
   const { segmentBytes } = settingsOf(optionTable, { segmentBytes: options.segmentBytes });
   const files = options.files ?? nodeFiles(path, segmentFormat);
-  const wal = storeShell<OpenStore>({
+  let cleaningBytes = (): number => 0;
+  const wal = storeShell<CleanedStore>({
     path,
     snapshots: fileSnapshots(
       options.snapshotFiles ?? directoryFiles(path, 'snapshots'),
-      (byteLength) => checkFreeSpace({ files, path }, byteLength),
+      (byteLength) => checkFreeSpace({ files, path }, byteLength + cleaningBytes()),
     ),
     isOnDisk: options.files === undefined,
     async open(events) {
       const { segments, contents } = await openSegments(files, { path, segmentBytes }, events);
-      return { store: { segments, cleaner: newCleaner(), events }, contents };
+      cleaningBytes = () => cleaningBytesOf(segments);
+      return { store: { segments, cleaner: newCleaner(segments), events }, contents };
     },
     stored: ({ segments }, partitionId) => segments.partitions.get(partitionId)?.stored,
     blockedMs: () => files.blockedMs?.(),
     checkLock: () => files.checkClaim?.(),
     write: writeBatch,
     read: ({ segments }, range) => readEntries(segments, range),
+    stop({ cleaner }) {
+      cleaner.isStopped = true;
+    },
     async close({ segments, cleaner }, isHealthy) {
-      await cleaner.pendingRead;
+      await cleaner.running;
       await segments.pendingPreallocation?.catch(() => {});
       await segments.directoryChanges;
       try {
-        if (isHealthy) await markCleanShutdown(segments);
+        // A write of the cleaner may have failed just now, and must not be followed by another.
+        if (isHealthy) await cleaner.lastTurn.then(() => markCleanShutdown(segments));
       } finally {
         // Everything that matters is synced, so an error while closing a file loses nothing.
         await Promise.allSettled(segments.segments.map((segment) => closeFile(segments, segment)));

@@ -220,6 +220,8 @@ test('creating a store continues after an interruption (slow)', async () => {
     const wal = await opened(path);
     await wal.close();
     await writeFile(join(path, databaseName), '');
+    // That file is created only after the database.
+    await rm(join(path, 'USED'));
     assert.deepEqual((await wal.open()).partitions, []);
     await wal.close();
   });

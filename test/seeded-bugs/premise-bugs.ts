@@ -1,4 +1,5 @@
-// Bugs that break a premise of the node's shortcuts, of membership changes, or of a replica's life.
+// Bugs that break a premise of the node's shortcuts, of membership changes, of a replica's life,
+// or of its stores.
 
 import type { SeededBug } from './bug.ts';
 
@@ -9,6 +10,9 @@ function foundBy(test: string): Pick<SeededBug, 'profile' | 'seed' | 'test'> {
 
 const bySearch = foundBy('test/raft/search/search.test.ts');
 const byMajorities = foundBy('test/node/membership/working-majority.test.ts');
+const byCleaning = foundBy('src/wal/segment/cleaner.test.ts');
+const byLostFiles = foundBy('test/wal/lost-files.test.ts');
+const byLostStores = foundBy('test/node/storage/lost-stores.test.ts');
 
 export const premiseBugs: readonly SeededBug[] = [
   {
@@ -107,5 +111,56 @@ export const premiseBugs: readonly SeededBug[] = [
     says: 'A node believes the absences that a peer without the option voters has counted.',
     ...foundBy('test/node/membership/standbys.test.ts'),
     places: [{ function: 'learnAbsences', change: { condition: 'never', at: 3 } }],
+  },
+  {
+    id: 'batches-outrun-the-cleaner',
+    says: 'No batch waits for the cleaner, however far it is behind.',
+    ...byCleaning,
+    places: [{ function: 'besideCleaner', change: { condition: 'never' } }],
+  },
+  {
+    id: 'cleaner-needs-batches',
+    says: 'The cleaner frees one segment with each batch, and none without.',
+    ...byCleaning,
+    places: [{ function: 'clean', beside: 'freeOldest', change: { condition: 'never' } }],
+  },
+  {
+    id: 'cleaner-has-no-room',
+    says: 'Batches may take the space that the cleaner needs for its copies.',
+    ...byCleaning,
+    places: [{ function: 'cleaningBytesOf', change: { returns: '0' } }],
+  },
+  {
+    id: 'oldest-file-is-not-missed',
+    says: 'A store opens without its oldest segment.',
+    ...byLostFiles,
+    places: [{ function: 'oldestNeededAfter', change: { returns: 'undefined' } }],
+  },
+  {
+    id: 'shortened-file-looks-torn',
+    says: 'A shortened segment is taken for a torn end.',
+    ...byLostFiles,
+    places: [{ function: 'lostEnd', change: { returns: 'undefined' } }],
+  },
+  {
+    id: 'needed-snapshot-is-removed',
+    says: 'A transfer removes its draft although another has installed that file.',
+    ...foundBy('test/node/snapshots/snapshot-trouble.test.ts'),
+    places: [
+      { function: 'removeSnapshot', beside: 'isSnapshotNeeded', change: { condition: 'always' } },
+      { function: 'receiveAll', change: { only: 'left', of: '||' } },
+    ],
+  },
+  {
+    id: 'lost-store-counts-as-applied',
+    says: 'A replica that waits for its rebuild counts as a working voter.',
+    ...byLostStores,
+    places: [{ function: 'hasSoundState', change: { returns: 'isRunning(partition)' } }],
+  },
+  {
+    id: 'rebuild-waits-for-a-merge',
+    says: 'No replica is rebuilt during a merge, which waits for that replica.',
+    ...byLostStores,
+    places: [{ function: 'mustAwaitChange', change: { only: 'left', of: '&&' } }],
   },
 ];

@@ -32,6 +32,8 @@ export function keyValueProof(
   if (profile === 'ranges' || profile === 'elastic' || profile === 'named')
     return { ...rangesProof(seed, profile), ...over };
   if (profile === 'spikes') return { ...rangesProof(seed, 'ranges'), faults: 'spikes', ...over };
+  if (profile === 'stores')
+    return { ...rangesProof(seed, 'ranges'), faults: 'stores', machines: 'onDisk', ...over };
   if (profile === 'standbys') return { ...standbysProof(seed, over), ...over };
   if (profile === 'dozens') return { ...dozensProof(seed), ...over };
   if (profile === 'everything') return { ...everythingProof(seed), ...over };

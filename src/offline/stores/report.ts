@@ -1,6 +1,7 @@
 // Reads a whole closed store and reports what it holds and where it is damaged. Nothing is written.
 
 import { isKommanderError } from '../../base/errors.ts';
+import { lossOfVote } from '../../node/control/joining/first-state.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { type StoreDamage, wholeDamage } from '../../wal/closed/store-reader.ts';
 import { type StoreSurvey, surveyStore } from '../../wal/closed/store-survey.ts';
@@ -55,10 +56,8 @@ function missingVotes(
     const isAlreadyReported = unboundedDamages.some(
       (each) => (each.partitionId ?? partitionId) === partitionId,
     );
-    const { hardState, base, termRuns } = found.get(partitionId) ?? {};
-    const logTerm = Math.max(base?.term ?? 0, termRuns?.at(-1)?.term ?? 0);
-    if (isAlreadyReported || (hardState !== undefined && hardState.term >= logTerm)) continue;
-    const what = `there is no hard state of term ${logTerm} or later`;
+    const what = lossOfVote(found.get(partitionId) ?? {});
+    if (isAlreadyReported || what === undefined) continue;
     missing.push({ ...wholeDamage(what, undefined), partitionId });
   }
   return missing;

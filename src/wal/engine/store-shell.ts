@@ -63,8 +63,11 @@ export interface StoreEngine<Store> {
   ): Promise<number | undefined>;
   /** @throws WAL_CORRUPT, INVALID_ARGUMENT: the store can still be used */
   read(store: Store, range: ReadRange): Promise<readonly Entry[]>;
-  /** The store has failed or will be closed. Reads that are waiting must continue, and may fail. */
-  unblockReads?(store: Store): void;
+  /**
+   * The store has failed or will be closed. Work in the background must end. Reads that are waiting
+   * must continue, and may fail.
+   */
+  stop?(store: Store): void;
   /**
    * Called after the last read and write.
    *
@@ -109,7 +112,7 @@ export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
   function fail(cause: unknown): KommanderError {
     if (failure === undefined) {
       failure = storeFailure(path, 'failed', cause);
-      if (store !== undefined) engine.unblockReads?.(store);
+      if (store !== undefined) engine.stop?.(store);
     }
     return failure;
   }
@@ -203,7 +206,7 @@ export function storeShell<Store>(engine: StoreEngine<Store>): Wal {
     store = undefined;
     clearInterval(lockTimer);
     try {
-      engine.unblockReads?.(closingStore);
+      engine.stop?.(closingStore);
       writeEnd = isWriting ? Promise.withResolvers() : undefined;
       await Promise.allSettled([writeEnd?.promise, ...reading]);
       writeEnd = undefined;

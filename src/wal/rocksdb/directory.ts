@@ -9,11 +9,13 @@ import type { UnreadableEnd } from '../../ports/wal.ts';
 import { claimStoreDirectory, type StoreFormat } from '../directory/store-directory.ts';
 import { lockStore, type WriterLock } from '../directory/store-lock.ts';
 import { corrupt } from '../engine/damage.ts';
+import type { BatchMark } from '../engine/record.ts';
 import { freeBytesAt } from '../files/free-bytes.ts';
 import {
   dropKeptLogs,
   forgetKeptLogs,
   keepLogsAside,
+  keepMarkAside,
   logBytes,
   logPattern,
   provenBatch,
@@ -46,6 +48,8 @@ export interface RocksDbDirectory {
    * open elsewhere.
    */
   dropKeptLogs(names: readonly string[]): Promise<void>;
+  /** Keeps a mark among the copies, as a proof that does not depend on the logs. */
+  keepMarkAside?(mark: BatchMark): Promise<void>;
   /** The highest batch of the store that the copies prove to have been synced, or 0. */
   provenBatch(identity: string): Promise<number>;
   /** Removes all copies: nothing was lost. */
@@ -93,6 +97,7 @@ export function fileDirectory(path: string): RocksDbDirectory {
     unreadableEnd: () => unreadableEnd(path),
     keepLogsAside: () => keepLogsAside(path),
     dropKeptLogs: (names) => dropKeptLogs(path, names),
+    keepMarkAside: (mark) => keepMarkAside(path, mark),
     provenBatch: (identity) => provenBatch(path, identity),
     forgetKeptLogs: () => forgetKeptLogs(path),
     freeBytes: () => freeBytesAt(path),

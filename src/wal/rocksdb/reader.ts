@@ -134,7 +134,7 @@ async function* itemsOf(handle: RocksDbHandle, scope: Scope): AsyncGenerator<Sto
   // name a later one than RocksDB has recovered, acknowledged batches are lost.
   const syncEvidence = await provingLog(scope.path, handle.identity);
   if (syncEvidence.batchNumber > lastBatch) {
-    const what = `acknowledged batches ${lastBatch + 1} … ${syncEvidence.batchNumber} are lost: the log is damaged in the middle`;
+    const what = `acknowledged batches ${lastBatch + 1} … ${syncEvidence.batchNumber} are lost: the log is damaged in the middle, or was shortened`;
     yield damageItem(what, { file: syncEvidence.file });
   }
   const ids = [...partitionIds]

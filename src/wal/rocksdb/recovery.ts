@@ -6,17 +6,23 @@
 // recovered one, acknowledged batches are lost.
 
 import { createReadStream } from 'node:fs';
-import { copyFile, link, mkdir, open, readdir, stat } from 'node:fs/promises';
+import { copyFile, link, mkdir, open, readdir, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { buffer as readAll } from 'node:stream/consumers';
 import { removePath } from '../../ports/file-system.ts';
 import type { UnreadableEnd } from '../../ports/wal.ts';
 import { unlessMalformed } from '../engine/damage.ts';
-import { type BatchMark, batchMarkBytesMax, decodeBatchMark } from '../engine/record.ts';
-import { unlessMissing } from '../files/files.ts';
+import {
+  type BatchMark,
+  batchMarkBytesMax,
+  decodeBatchMark,
+  encodeBatchMark,
+} from '../engine/record.ts';
+import { isOutOfSpace, unlessMissing } from '../files/files.ts';
 import { batchMarkKey } from './keys.ts';
 
 export const asideName = 'recovering';
+const closedName = 'closed';
 /** The logs of RocksDB, and not files such as `._000004.log` that a system writes next to them. */
 export const logPattern: RegExp = /^\d+\.log$/;
 const chunkBytes = 4_194_304;
@@ -84,6 +90,22 @@ export async function dropKeptLogs(path: string, names: readonly string[]): Prom
   for (const name of names) await removePath(join(path, asideName, name));
 }
 
+/**
+ * Puts the last mark of a closed store among the copies, in the form that it has in a log. So the
+ * next `open` notices a log that was shortened meanwhile. No data depends on the file, so it is not
+ * synced, and left out on a full disk.
+ */
+export async function keepMarkAside(path: string, mark: BatchMark): Promise<void> {
+  const value = encodeBatchMark(mark);
+  const bytes = Buffer.concat([batchMarkKey, Uint8Array.of(value.byteLength), value]);
+  try {
+    await mkdir(join(path, asideName), { recursive: true, mode: 0o700 });
+    await writeFile(join(path, asideName, closedName), bytes, { mode: 0o600 });
+  } catch (error) {
+    if (!isOutOfSpace(error)) throw error;
+  }
+}
+
 /** Removes all copies, once it is clear that nothing is lost. */
 export async function forgetKeptLogs(path: string): Promise<void> {
   await removePath(join(path, asideName), { recursive: true });
@@ -107,7 +129,7 @@ export async function provingLog(
   for (const name of (await unlessMissing(readdir(aside))) ?? []) {
     for await (const mark of marksOf(join(aside, name))) {
       if (mark.identity === identity && mark.syncedBatch > proven.batchNumber)
-        proven = { batchNumber: mark.syncedBatch, file: name };
+        proven = { batchNumber: mark.syncedBatch, file: name === closedName ? undefined : name };
     }
   }
   return proven;

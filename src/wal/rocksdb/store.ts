@@ -120,20 +120,27 @@ async function checkNothingLost(
   if (proven > recovered.lastBatch) {
     throw new KommanderError(
       `the log store ${path} lost acknowledged batches ${recovered.lastBatch + 1} … ${proven}: ` +
-        `its log is damaged in the middle. ${readmissionAdvice}`,
+        `its log is damaged in the middle, or was shortened. ${readmissionAdvice}`,
       { code: 'WAL_CORRUPT', details: { path, recovered: recovered.lastBatch, proven } },
     );
   }
   await directory.forgetKeptLogs();
 }
 
-export async function closeStore(store: OpenStore, isHealthy: boolean): Promise<void> {
+export async function closeStore(
+  store: OpenStore,
+  { directory }: StorePlace,
+  isHealthy: boolean,
+): Promise<void> {
   const { interruption, syncedBatch, openedBatch, handle } = store;
   await store.pendingReservation;
   if (interruption?.isClosed === true) return;
   try {
-    if (isHealthy && interruption === undefined && syncedBatch > openedBatch)
+    if (isHealthy && interruption === undefined && syncedBatch > openedBatch) {
       await proveLastBatch(store);
+      const batchNumber = store.lastBatch + 1;
+      await directory.keepMarkAside?.({ identity: handle.identity, batchNumber, syncedBatch });
+    }
   } finally {
     await handle.close();
   }

@@ -3,35 +3,50 @@
 // once it is compacted or replaced, and live until then. Without this file, a few live records of a
 // rarely written partition would keep old segments on the disk forever.
 //
-// When more than half of the data is dead, the oldest segment becomes the victim. Its live records,
-// the survivors, are read in the background (`clean`). Their copies, the moves, are appended to the
-// newest segment, a chunk with each batch (`planMoves`). When the last copy is synced, the victim
-// is retired: its file is removed, or kept as the spare, which a later segment reuses.
+// When too much of the data is dead, the oldest segment becomes the victim. Its live records, the
+// survivors, are copied to the newest segment in short batches, which take turns with the callers'
+// batches. When the last copy is synced, the victim is retired: its file is removed, or kept as the
+// spare, which a later segment reuses. This goes on in the background until enough is freed.
 
 import { must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import { decodeRun } from '../../ports/run.ts';
-import type { PartitionId, WalEvents } from '../../ports/wal.ts';
+import type { PartitionId } from '../../ports/wal.ts';
 import { decodeOrThrowCorrupt } from '../engine/damage.ts';
 import { decodeBase, encodeCompactionMark, encodeHardState } from '../engine/record.ts';
 import { runOf } from '../engine/run-index.ts';
 import type { StoreEvents } from '../engine/store-shell.ts';
 import { readingAhead } from '../files/files.ts';
+import { appendBatch } from './append.ts';
 import { segmentName } from './names.ts';
 import { metadataRecord, recordBytes, StreamKind, type StreamRecord } from './record.ts';
-import { freeBytesMin, retireOldest } from './room.ts';
-import { readFrom, type Segment, type SegmentStore } from './store.ts';
+import {
+  cleaningBytesOf,
+  freeBytesMin,
+  prepareAhead,
+  retireOldest,
+  spaceNeededFor,
+} from './room.ts';
+import { readFrom, type Segment, type SegmentStore, syncLast } from './store.ts';
 
-/** Copying begins when dead data exceeds live data by more than this many segments, plus one. */
-const deadSegmentsMax = 2;
+/** While cleaning is due, the cleaner gets through this many bytes for each byte of a batch. */
+const cleanedPerWritten = 4;
+/**
+ * Cleaning is due when the dead data exceeds this share of the live data, plus `deadSegmentsMax`.
+ * Even if all live data must be copied first, the dead data has then grown only to the same size.
+ */
+const deadShareMax = 1 - 1 / cleanedPerWritten;
+const deadSegmentsMax = 3;
 /**
  * The same limit for an oldest segment that is wholly dead while there already is a spare file.
  * Such a segment is left to wait until it can become the spare, because reusing a file takes half
- * the disk traffic of a new one. A checkpoint of the default size frees this many segments at once.
- * On a disk that is nearly full, no segment waits.
+ * the disk traffic of a new one. A checkpoint of the default size frees about this many segments at
+ * once. On a disk that is nearly full, no segment waits.
  */
 const idleSegmentsMax = 5;
-/** Bytes moved with one batch: as many as the batch has, but within these limits. */
+/** Each byte that is written or dies allows the cleaner to copy this many. */
+const copiedPerChanged = 2;
+/** Bytes that are copied in one batch: as many as the cleaner is behind, within these limits. */
 const movedBytesMin = 65_536;
 const movedBytesMax = 1_048_576;
 
@@ -54,92 +69,175 @@ interface Move {
 }
 
 export interface Cleaner {
-  /** The segment whose live records are being moved out: always the oldest one. */
-  victim: Segment | undefined;
-  /**
-   * What was live in the victim at the beginning and has not been read yet. In reverse order: the
-   * last element is next.
-   */
-  unreadSurvivors: Survivor[];
-  /**
-   * The next survivor, if it is damaged. Copying it would hide the damage, so the victim stays
-   * until that survivor is no longer needed.
-   */
+  /** The loop, while it runs. It never rejects. */
+  running: Promise<void> | undefined;
+  /** The store has failed or is being closed, so the loop ends after its present step. */
+  isStopped: boolean;
+  /** The end of the last write that has asked for its turn. It rejects if a write has failed. */
+  lastTurn: Promise<unknown>;
+  /** The survivors of the oldest segment that are not copied yet. The last element is next. */
+  survivors: Survivor[] | undefined;
+  /** Copying a damaged survivor would hide the damage, so its segment stays while it is needed. */
   damagedSurvivor: Survivor | undefined;
-  /** What was read and can be written with the next batch. */
-  moves: Move[];
-  /** The read in progress. */
-  pendingRead: Promise<void> | undefined;
-  /** The batch with the last copy. Once this batch is synced, the victim is removed. */
-  emptyAtBatch: number | undefined;
-  /** The file of the last victim is being removed or turned into the spare file. */
-  isRetiring: boolean;
+  /** How far the loop is behind the batches. A batch waits while this exceeds a segment. */
+  behindBytes: number;
+  /** Wakes the batch that waits. */
+  onProgress: (() => void) | undefined;
+  /**
+   * What may still be copied. Some dead space returns with every copy, such as the unused ends of
+   * segments, so without this bound the loop might never end.
+   */
+  allowedBytes: number;
+  /** Written since the last batch, for the statistics. */
+  writtenBytes: number;
 }
 
-export function newCleaner(): Cleaner {
+/** An open store with its cleaner. */
+export interface CleanedStore {
+  readonly segments: SegmentStore;
+  readonly cleaner: Cleaner;
+  readonly events: StoreEvents;
+}
+
+export function newCleaner(store: SegmentStore): Cleaner {
   return {
-    victim: undefined,
-    unreadSurvivors: [],
+    running: undefined,
+    isStopped: false,
+    lastTurn: Promise.resolve(),
+    survivors: undefined,
     damagedSurvivor: undefined,
-    moves: [],
-    pendingRead: undefined,
-    emptyAtBatch: undefined,
-    isRetiring: false,
+    behindBytes: 0,
+    onProgress: undefined,
+    allowedBytes: store.totalBytes,
+    writtenBytes: 0,
   };
 }
 
+/** Notes a batch of a caller. @returns the bytes that the cleaner has written since the last one */
+export function noteBatch(
+  { segments: store, cleaner }: CleanedStore,
+  batch: { readonly writtenBytes: number; readonly liveBytesBefore: number },
+): number {
+  const changedBytes = batch.writtenBytes + Math.max(0, batch.liveBytesBefore - store.liveBytes);
+  const allowedBytes = cleaner.allowedBytes + copiedPerChanged * changedBytes;
+  cleaner.allowedBytes = Math.min(allowedBytes, store.totalBytes);
+  const isDue = hasTooMuchDead(store, deadSegmentsMax);
+  cleaner.behindBytes = isDue ? cleaner.behindBytes + cleanedPerWritten * batch.writtenBytes : 0;
+  const { writtenBytes } = cleaner;
+  cleaner.writtenBytes = 0;
+  return writtenBytes;
+}
+
+/** Starts the loop if it has work. No batch may be under way. */
+export function startCleaning(open: CleanedStore): void {
+  const { cleaner } = open;
+  if (cleaner.running !== undefined) return;
+  if (isWorthCleaning(open)) cleaner.running = clean(open);
+  else cleaner.behindBytes = 0;
+}
+
 /**
- * Called after each batch. Retires a victim whose copies are all synced, chooses the next victim,
- * and starts to read more survivors, as far as each of these is due.
+ * Runs the write of a caller's batch while the loop is running. Unless it is essential, such as a
+ * vote, it first waits until the cleaner has caught up with the batches before it.
  */
-export function clean(store: SegmentStore, cleaner: Cleaner, events: StoreEvents): void {
-  const { emptyAtBatch } = cleaner;
-  if (emptyAtBatch !== undefined && emptyAtBatch <= store.syncedBatch) {
-    cleaner.isRetiring = true;
-    retireOldest(store).then(
-      () => {
-        cleaner.isRetiring = false;
-      },
-      (cause: unknown) => events.failed(cause),
-    );
-    cleaner.victim = undefined;
-    cleaner.emptyAtBatch = undefined;
-  }
-  if (cleaner.victim === undefined) {
-    if (!isWorthCleaning(store, cleaner)) return;
-    const victim = must(store.segments[0], 'a store that is worth cleaning has segments');
-    cleaner.victim = victim;
-    cleaner.unreadSurvivors = survivorsOf(store, victim);
-  }
-  const isIdle = cleaner.pendingRead === undefined && cleaner.moves.length === 0;
-  if (!isIdle || cleaner.unreadSurvivors.length === 0 || isBlockedByDamage(store, cleaner)) return;
-  cleaner.pendingRead = readNextSurvivors(store, cleaner, events)
-    .catch((cause: unknown) => events.failed(cause))
-    .finally(() => {
-      cleaner.pendingRead = undefined;
+export async function besideCleaner<Result>(
+  { segments: store, cleaner }: CleanedStore,
+  isEssential: boolean,
+  write: () => Promise<Result>,
+): Promise<Result> {
+  while (!isEssential && cleaner.behindBytes > store.segmentBytes) {
+    await new Promise<void>((resolve) => {
+      cleaner.onProgress = resolve;
     });
+  }
+  return await inTurn(cleaner, write);
 }
 
-/** Whether the damaged survivor is still needed. */
-function isBlockedByDamage(store: SegmentStore, cleaner: Cleaner): boolean {
-  const { damagedSurvivor, victim } = cleaner;
-  if (damagedSurvivor === undefined || victim === undefined) return false;
-  if (isAlive(store, damagedSurvivor, victim.number)) return true;
-  cleaner.damagedSurvivor = undefined;
-  return false;
+/** Runs one write at a time. After a write has failed, all later ones fail without being tried. */
+function inTurn<Result>(cleaner: Cleaner, write: () => Promise<Result>): Promise<Result> {
+  const done = cleaner.lastTurn.then(write);
+  cleaner.lastTurn = done.catch((error: unknown) => {
+    if (!isKommanderError(error, 'DISK_FULL')) throw error;
+  });
+  // The callers of the writes report the failure.
+  cleaner.lastTurn.catch(() => {});
+  return done;
 }
 
-function isWorthCleaning(store: SegmentStore, { isRetiring }: Cleaner): boolean {
-  const { segments, segmentBytes, totalBytes, liveBytes, hasSpareFile } = store;
+/** The loop. On a full disk it ends, and the next batch starts it again, even if it is refused. */
+async function clean(open: CleanedStore): Promise<void> {
+  const { cleaner, events } = open;
+  try {
+    do await freeOldest(open);
+    while (isWorthCleaning(open));
+  } catch (error) {
+    if (!isKommanderError(error, 'DISK_FULL')) events.failed(error);
+  }
+  cleaner.running = undefined;
+  noteProgress(cleaner, cleaner.behindBytes);
+}
+
+function noteProgress(cleaner: Cleaner, bytes: number): void {
+  cleaner.behindBytes = Math.max(0, cleaner.behindBytes - bytes);
+  cleaner.onProgress?.();
+  cleaner.onProgress = undefined;
+}
+
+function isWorthCleaning({ segments: store, cleaner }: CleanedStore): boolean {
+  const { segments, segmentBytes, hasSpareFile } = store;
   const oldest = segments[0];
-  if (oldest === undefined || segments.length < 2) return false;
-  const deadBytes = totalBytes - liveBytes;
-  if (oldest.liveBytes > 0) return deadBytes > liveBytes + (deadSegmentsMax + 1) * segmentBytes;
+  if (oldest === undefined || segments.length < 2 || cleaner.isStopped) return false;
+  const { damagedSurvivor } = cleaner;
+  if (damagedSurvivor !== undefined && isAlive(store, damagedSurvivor, oldest.number)) return false;
+  if (cleaner.allowedBytes <= 0) return false;
+  if (oldest.liveBytes > 0) return hasTooMuchDead(store, deadSegmentsMax);
   // The oldest segment has no live entries. Take it now if its file is needed as the spare.
-  if (!hasSpareFile && !isRetiring) return true;
-  const idleBytesMax = (idleSegmentsMax + 1) * segmentBytes;
-  const isDiskTight = (store.files.freeBytes?.() ?? Infinity) < freeBytesMin + idleBytesMax;
-  return isDiskTight || deadBytes > liveBytes + idleBytesMax;
+  if (!hasSpareFile || hasTooMuchDead(store, idleSegmentsMax)) return true;
+  const ampleBytes = freeBytesMin + cleaningBytesOf(store) + idleSegmentsMax * segmentBytes;
+  return (store.files.freeBytes?.() ?? Infinity) < ampleBytes;
+}
+
+function hasTooMuchDead(store: SegmentStore, segmentsMax: number): boolean {
+  const { totalBytes, liveBytes, segmentBytes } = store;
+  return totalBytes - liveBytes > deadShareMax * liveBytes + segmentsMax * segmentBytes;
+}
+
+/** Retires the oldest segment, unless the cleaner is stopped or meets damage. @throws DISK_FULL */
+async function freeOldest(open: CleanedStore): Promise<void> {
+  const { segments: store, cleaner } = open;
+  const victim = must(store.segments[0], 'a store that is worth cleaning has segments');
+  const deadBytes = victim.byteLength - victim.liveBytes;
+  cleaner.survivors ??= survivorsOf(store, victim);
+  cleaner.damagedSurvivor = undefined;
+  const { survivors } = cleaner;
+  // Many survivors share one read, because on a busy node each read takes a turn of the event loop.
+  const read = readingAhead((range) => readFrom(store, victim.number, range), movedBytesMax);
+  while (survivors.length > 0) {
+    const { moves, restCount } = await readMoves(open, read);
+    if (cleaner.isStopped || cleaner.damagedSurvivor !== undefined) return;
+    await inTurn(cleaner, () => writeCopies(open, copiesOf(store, moves, victim.number)));
+    survivors.length = restCount;
+  }
+  let retiring: Promise<void> | undefined;
+  while (retiring === undefined && !cleaner.isStopped) {
+    await inTurn(cleaner, async () => {
+      const pinned = pinnedRecords(store, victim.number, movedBytesOf(open));
+      await writeCopies(open, pinned.records);
+      if (pinned.hasMore) return;
+      await recordFreed(store, victim);
+      cleaner.survivors = undefined;
+      // Batches need not wait for the removal, which waits for the reads of the file.
+      retiring = retireOldest(store);
+    });
+  }
+  noteProgress(cleaner, deadBytes);
+  await retiring;
+}
+
+function movedBytesOf({ segments: store, cleaner }: CleanedStore): number {
+  const wantedBytes = Math.max(movedBytesMin, cleaner.behindBytes);
+  // A batch that does not fit leaves the end of a segment unused.
+  return Math.min(wantedBytes, movedBytesMax, store.segmentBytes >>> 4);
 }
 
 function survivorsOf(
@@ -167,33 +265,32 @@ function survivorsOf(
   return survivors.sort((a, b) => b.offset - a.offset);
 }
 
-async function readNextSurvivors(
-  store: SegmentStore,
-  cleaner: Cleaner,
-  events: WalEvents,
-): Promise<void> {
-  const { number } = must(cleaner.victim, 'something is being emptied');
-  let bytes = 0;
-  // Many survivors share one read, because on a busy node each read takes a turn of the event loop.
-  const readNext = readingAhead((range) => readFrom(store, number, range), movedBytesMax);
-  while (cleaner.unreadSurvivors.length > 0 && bytes < movedBytesMax) {
-    const survivor = must(cleaner.unreadSurvivors.pop(), 'there is one');
+/** Reads the next survivors, up to a damaged one. `restCount` survivors come after them. */
+async function readMoves(
+  open: CleanedStore,
+  read: ReturnType<typeof readingAhead>,
+): Promise<{ readonly moves: readonly Move[]; readonly restCount: number }> {
+  const { segments: store, cleaner, events } = open;
+  const { number } = must(store.segments[0], 'the victim is the oldest segment');
+  const survivors = must(cleaner.survivors, 'they are listed first');
+  const moves: Move[] = [];
+  let restCount = survivors.length;
+  for (let leftBytes = movedBytesOf(open); leftBytes > 0 && restCount > 0; restCount--) {
+    const survivor = must(survivors[restCount - 1], 'there is one');
     if (!isAlive(store, survivor, number)) continue;
-    const { partitionId, offset, byteLength } = survivor;
-    const read = await readNext({ position: offset, byteLength });
+    const bytes = await read({ position: survivor.offset, byteLength: survivor.byteLength });
     try {
-      checkSurvivor(survivor, read, segmentName(number));
+      checkSurvivor(survivor, bytes, segmentName(number));
     } catch (error) {
       if (!isKommanderError(error, 'WAL_CORRUPT')) throw error;
-      cleaner.unreadSurvivors.push(survivor);
       cleaner.damagedSurvivor = survivor;
-      events.damaged(partitionId, error);
-      return;
+      events.damaged(survivor.partitionId, error);
+      break;
     }
-    // The bytes are copied, because a view would keep the dead bytes around them in memory.
-    cleaner.moves.push({ survivor, bytes: read.slice() });
-    bytes += byteLength;
+    moves.push({ survivor, bytes });
+    leftBytes -= recordBytes(bytes.byteLength);
   }
+  return { moves, restCount };
 }
 
 /**
@@ -207,52 +304,50 @@ function checkSurvivor(survivor: Survivor, bytes: Uint8Array, file: string): voi
   decodeOrThrowCorrupt(where, () => (isRun ? decodeRun(bytes) : decodeBase(bytes)));
 }
 
-/** Copies of live records that are written together with a batch, ahead of its own records. */
-export interface PlannedMoves {
-  readonly records: readonly StreamRecord[];
-  /** How many of the cleaner's moves are done, or no longer needed. */
-  readonly doneCount: number;
-  /** After these copies, nothing in the victim is needed. */
-  readonly isLast: boolean;
+/** The records for those survivors that no batch has compacted or replaced since they were read. */
+function copiesOf(
+  store: SegmentStore,
+  moves: readonly Move[],
+  segmentNumber: number,
+): StreamRecord[] {
+  return moves
+    .filter(({ survivor }) => isAlive(store, survivor, segmentNumber))
+    .map(({ survivor: { kind, partitionId }, bytes: body }) => ({
+      kind,
+      partitionId,
+      body,
+      isMoved: kind === StreamKind.run,
+    }));
 }
 
-const noMoves: PlannedMoves = { records: [], doneCount: 0, isLast: false };
-
-/**
- * Selects the copies for a batch of `batchBytes`. Changes nothing, because the batch may be
- * refused.
- */
-export function planMoves(store: SegmentStore, cleaner: Cleaner, batchBytes: number): PlannedMoves {
-  const { victim } = cleaner;
-  if (victim === undefined || cleaner.pendingRead !== undefined) return noMoves;
-  if (cleaner.emptyAtBatch !== undefined) return noMoves;
-  const budget = Math.min(Math.max(movedBytesMin, batchBytes), movedBytesMax);
-  const records: StreamRecord[] = [];
-  let bytes = 0;
-  let doneCount = 0;
-  const add = (record: StreamRecord): void => {
-    records.push(record);
-    bytes += recordBytes(record.body.byteLength);
-  };
-  for (const { survivor, bytes: body } of cleaner.moves) {
-    if (bytes >= budget) return { records, doneCount, isLast: false };
-    doneCount += 1;
-    const { kind, partitionId } = survivor;
-    if (!isAlive(store, survivor, victim.number)) continue;
-    add({ kind, partitionId, body, isMoved: kind === StreamKind.run });
-  }
-  if (cleaner.unreadSurvivors.length > 0) return { records, doneCount, isLast: false };
-  for (const record of pinnedRecords(store, victim.number)) {
-    if (bytes >= budget) return { records, doneCount, isLast: false };
-    add(record);
-  }
-  return { records, doneCount, isLast: true };
+/** @throws DISK_FULL */
+async function writeCopies(open: CleanedStore, records: readonly StreamRecord[]): Promise<void> {
+  const { segments: store, cleaner, events } = open;
+  if (records.length === 0) return;
+  const restBytes = must(store.segments[0], 'the victim is the oldest segment').liveBytes;
+  // The reserve is for votes, so it is lent only to copies that are about to free a segment.
+  const need = spaceNeededFor(records, false);
+  beginWrite(store);
+  const mayUseReserve = restBytes <= need.roomBytes;
+  const byteLength = await appendBatch(store, records, { ...need, mayUseReserve, restBytes });
+  prepareAhead(store, events);
+  cleaner.allowedBytes -= byteLength;
+  cleaner.writtenBytes += byteLength;
+  noteProgress(cleaner, byteLength);
 }
 
-/** Notes that the copies were written with the last batch. */
-export function noteMoved(store: SegmentStore, cleaner: Cleaner, planned: PlannedMoves): void {
-  if (planned.doneCount > 0) cleaner.moves.splice(0, planned.doneCount);
-  if (planned.isLast) cleaner.emptyAtBatch = store.lastBatch;
+/** Says durably that the victim is not needed, so that its absence is no loss. @throws DISK_FULL */
+async function recordFreed(store: SegmentStore, victim: Segment): Promise<void> {
+  store.oldestNeeded = victim.number + 1;
+  beginWrite(store);
+  await appendBatch(store, [], spaceNeededFor([], true));
+  await syncLast(store);
+}
+
+/** The cleaner writes outside of any call, so it checks the lock of the directory itself. */
+function beginWrite({ files }: SegmentStore): void {
+  files.checkClaim?.();
+  files._setUrgent?.(false);
 }
 
 /** Whether the index still points to this record, which may have been compacted or replaced. */
@@ -264,8 +359,23 @@ function isAlive(store: SegmentStore, survivor: Survivor, segmentNumber: number)
   return location?.segmentNumber === segmentNumber && location.offset === offset;
 }
 
-/** The newest hard states, compaction marks and metadata that only this segment has. */
-function* pinnedRecords(store: SegmentStore, segmentNumber: number): Iterable<StreamRecord> {
+/** The first of the newest hard states, compaction marks and metadata that only this segment has. */
+function pinnedRecords(
+  store: SegmentStore,
+  segmentNumber: number,
+  bytesMax: number,
+): { readonly records: readonly StreamRecord[]; readonly hasMore: boolean } {
+  const records: StreamRecord[] = [];
+  let bytes = 0;
+  for (const record of allPinnedRecords(store, segmentNumber)) {
+    if (bytes >= bytesMax) return { records, hasMore: true };
+    records.push(record);
+    bytes += recordBytes(record.body.byteLength);
+  }
+  return { records, hasMore: false };
+}
+
+function* allPinnedRecords(store: SegmentStore, segmentNumber: number): Iterable<StreamRecord> {
   for (const [name, { record, segmentNumber: at }] of store.metadata) {
     if (at !== segmentNumber) continue;
     yield metadataRecord(name, record);

@@ -13,13 +13,21 @@
 import { crc32 } from 'node:zlib';
 import { must } from '../../base/assert.ts';
 import { ByteReader } from '../../base/bytes.ts';
+import { readmissionAdvice } from '../../base/wording.ts';
 import type { LogBase, PartitionId, UnreadableEnd } from '../../ports/wal.ts';
 import { corrupt, decodeOrThrowCorrupt, unlessMalformed } from '../engine/damage.ts';
 import { decodeBase, decodeMeta } from '../engine/record.ts';
 import { erase } from '../files/erase.ts';
-import { type FileEntry, type Files, readingAhead, type StoredFile } from '../files/files.ts';
+import {
+  type FileEntry,
+  type Files,
+  readingAhead,
+  type StoredFile,
+  usedName,
+} from '../files/files.ts';
+import { type Loss, lostFile, missingFile } from './losses.ts';
 import { finishMerge, type MergedPartition, mergeSegment, type SummedSegment } from './merge.ts';
-import { firstNumber, reserveName, segmentName, segmentNumberOf, spareName } from './names.ts';
+import { reserveName, segmentName, segmentNumberOf, spareName } from './names.ts';
 import type { PlacedMetadata, SegmentPartition } from './places.ts';
 import { beginsRecord, type ChainEnd, leftoversIn, lostBatch, scanSegment } from './scan.ts';
 import {
@@ -38,6 +46,8 @@ export interface FoundSegment extends SegmentEnd {
   readonly summary: SegmentSummary | undefined;
   /** Where the next record can be added. Undefined if the segment is closed with a footer. */
   readonly endOffset: number | undefined;
+  /** As in `ScannedSegment`. A footer does not have it. */
+  readonly oldestNeeded?: number | undefined;
 }
 
 export interface FoundStore {
@@ -49,6 +59,8 @@ export interface FoundStore {
   readonly spareBytes: number | undefined;
   /** Size of the reserve file (space that is kept for votes on a full disk), if there is one. */
   readonly reserveBytes: number | undefined;
+  /** Whether the file `usedName` exists. */
+  readonly isMarkedUsed: boolean;
   /** Ascending by id. */
   readonly partitions: readonly SegmentPartition[];
   readonly metadata: ReadonlyMap<string, PlacedMetadata>;
@@ -59,10 +71,9 @@ export interface FoundStore {
 /** Reads the content of the files, and makes it durable. @throws WAL_CORRUPT */
 export async function findStore(files: Files): Promise<FoundStore> {
   const entries = await files.list();
-  const listed = segmentsAmong(entries);
   const partitions = new Map<PartitionId, MergedPartition>();
   const metadata = new Map<string, PlacedMetadata>();
-  const { segments, empty, torn } = await readSegments(files, listed, (segment) =>
+  const { segments, empty, torn } = await readSegments(files, entries, (segment) =>
     mergeSegment(partitions, metadata, segment),
   );
   const bases = await readBases(files, [...partitions.values()]);
@@ -71,7 +82,9 @@ export async function findStore(files: Files): Promise<FoundStore> {
   const [spareBytes, reserveBytes] = [spareName, reserveName].map(
     (wanted) => entries.find(({ name }) => name === wanted)?.byteLength,
   );
-  return { segments, prepared: empty, spareBytes, reserveBytes, partitions: found, metadata, torn };
+  const isMarkedUsed = entries.some(({ name }) => name === usedName);
+  const otherFiles = { prepared: empty, spareBytes, reserveBytes, isMarkedUsed };
+  return { segments, ...otherFiles, partitions: found, metadata, torn };
 }
 
 interface ListedSegment {
@@ -89,8 +102,7 @@ function segmentsAmong(entries: readonly FileEntry[]): readonly ListedSegment[] 
   listed.sort((a, b) => a.number - b.number);
   for (let i = 1; i < listed.length; i++) {
     const number = must(listed[i - 1], 'there is one before').number + 1;
-    if (listed[i]?.number !== number)
-      throw corrupt('a file is missing', { file: segmentName(number) });
+    if (listed[i]?.number !== number) throw lossError(missingFile(number));
   }
   return listed;
 }
@@ -110,9 +122,10 @@ interface ChainBreak {
  */
 async function readSegments(
   files: Files,
-  listed: readonly ListedSegment[],
+  entries: readonly FileEntry[],
   merge: (segment: SummedSegment) => void,
 ): Promise<Pick<FoundStore, 'segments' | 'torn'> & { readonly empty: FoundStore['prepared'] }> {
+  const listed = segmentsAmong(entries);
   const segments: FoundSegment[] = [];
   let chainEnd: ChainEnd = { crc: undefined, batch: undefined };
   let firstBreak: ChainBreak | undefined;
@@ -138,6 +151,7 @@ async function readSegments(
         firstBreak === undefined
           ? scanSegment(bytes, { ...segment, previousEnd: chainEnd })
           : undefined;
+      if (scanned?.loss !== undefined) throw lossError(scanned.loss);
       const offset = scanned?.endOffset ?? 0;
       if (scanned !== undefined && offset > 0) {
         const { number, byteLength } = segment;
@@ -171,7 +185,7 @@ async function readSegments(
       await file.close();
     }
   }
-  checkEnd(listed, segments, empty);
+  await checkNoFileLost(files, entries, segments.at(-1));
   for (const remains of tornRemains) await overwriteWithZeros(files, remains);
   if (unsynced !== undefined) await writeAgain(files, unsynced);
   // The newest file is removed first, so that there is never a gap.
@@ -182,22 +196,31 @@ async function readSegments(
   return { segments, empty, torn };
 }
 
-/**
- * Checks that the newest files have not been lost. A footer is written only after the next file
- * exists, so a file must follow a sealed segment. And older files are removed only when a newer one
- * has records, so a store that no longer has its first file must have some records.
- */
-function checkEnd(
-  listed: readonly ListedSegment[],
-  segments: readonly FoundSegment[],
-  empty: FoundStore['prepared'],
-): void {
-  const last = segments.at(-1);
-  if (last !== undefined && last.endOffset === undefined && empty === undefined)
-    throw corrupt('a file is missing', { file: segmentName(last.number + 1) });
-  const [oldest] = listed;
-  if (last === undefined && oldest !== undefined && oldest.number > firstNumber)
-    throw corrupt('the records are missing', { file: oldest.name });
+/** @param last the last segment with records */
+async function checkNoFileLost(
+  files: Files,
+  entries: readonly FileEntry[],
+  last: FoundSegment | undefined,
+): Promise<void> {
+  const hasFooter = last !== undefined && last.endOffset === undefined;
+  const oldestNeeded = hasFooter ? await oldestNeededBy(files, last) : last?.oldestNeeded;
+  const names = entries.map(({ name }) => name);
+  const loss = lostFile(names, last && { number: last.number, hasFooter, oldestNeeded });
+  if (loss !== undefined) throw lossError(loss);
+}
+
+/** What the records of a sealed segment say; undefined if some of them cannot be read. */
+async function oldestNeededBy(files: Files, sealed: FoundSegment): Promise<number | undefined> {
+  const { number, byteLength } = sealed;
+  const name = segmentName(number);
+  const bytes = await withFile(files, name, (file) => file.read({ position: 0, byteLength }));
+  const previousEnd = { crc: undefined, batch: undefined };
+  const { lastBatch, oldestNeeded } = scanSegment(bytes, { number, name, previousEnd });
+  return lastBatch === sealed.lastBatch ? oldestNeeded : undefined;
+}
+
+function lossError({ what, file }: Loss): Error {
+  return corrupt(`${what}. Put the original back if you have it. ${readmissionAdvice}`, { file });
 }
 
 /** Opens the file of a segment for the time of `use`. */

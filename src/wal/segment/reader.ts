@@ -21,11 +21,19 @@ import {
   wholeDamage,
 } from '../closed/store-reader.ts';
 import { decodeBase, decodeMeta } from '../engine/record.ts';
+import {
+  type LastSegment,
+  type Loss,
+  lostEnd,
+  lostFile,
+  missingFile,
+  oldestNeededAfter,
+} from './losses.ts';
 import type { MergedPartition, MergedRun } from './merge.ts';
 import { liveEnd, mergeSegment } from './merge.ts';
 import { firstNumber, segmentName, segmentNumberOf } from './names.ts';
 import type { PlacedMetadata } from './places.ts';
-import { recordAlignment, tryReadRecord } from './record.ts';
+import { type ReadRecord, recordAlignment, tryReadRecord } from './record.ts';
 import { type ChainEnd, leftoversIn, wholeBatches } from './scan.ts';
 import { emptySummary, noteRecord, readTrailer, trailerBytes } from './summary.ts';
 
@@ -46,6 +54,8 @@ interface MergedStore {
   readonly partitions: Map<PartitionId, MergedPartition>;
   readonly metadata: Map<string, PlacedMetadata>;
   readonly damages: StoreDamage[];
+  /** The last segment with records so far. */
+  last?: LastSegment;
 }
 
 async function* itemsOf(path: string, only: PartitionId | undefined): AsyncGenerator<StoreItem> {
@@ -69,14 +79,14 @@ async function* itemsOf(path: string, only: PartitionId | undefined): AsyncGener
 /** Reads all segments, starting with the oldest. */
 async function mergedStore(path: string): Promise<MergedStore> {
   const store: MergedStore = { partitions: new Map(), metadata: new Map(), damages: [] };
-  const numbers = await segmentNumbers(path);
+  const names = await readdir(path);
+  const numbers = names.flatMap((name) => segmentNumberOf(name) ?? []).sort((a, b) => a - b);
   let chainEnd: ChainEnd = { crc: undefined, batch: undefined };
   const [oldest = firstNumber] = numbers;
   let expected = oldest;
-  let isSealed = false;
   for (const [position, number] of numbers.entries()) {
     for (; expected < number; expected++) {
-      store.damages.push(wholeDamage('the file is missing', segmentName(expected)));
+      noteLoss(store, missingFile(expected));
       chainEnd = { crc: undefined, batch: undefined };
     }
     expected = number + 1;
@@ -89,21 +99,23 @@ async function mergedStore(path: string): Promise<MergedStore> {
         yield { number: each, bytes: await segmentBytes(path, each) };
     };
     const after = await readSegment(store, { number, bytes, join: chainEnd, laterSegments });
-    isSealed = after !== undefined && recordsEnd(bytes, number) < bytes.byteLength;
-    if (after === undefined) break;
-    chainEnd = after;
+    if (after !== undefined) {
+      chainEnd = after;
+      continue;
+    }
+    // The log ends here, unless a later file has lost its records.
+    for await (const later of laterSegments())
+      noteLoss(store, lostEnd(later.bytes, later.number, { offset: 0, lastRecord: undefined }));
+    break;
   }
-  // Detect missing files as `open` does: a segment with a footer must have a successor, and if the
-  // first segments were removed, the remaining ones must hold records.
-  if (isSealed) store.damages.push(wholeDamage('the file is missing', segmentName(expected)));
-  const hasNothing = store.partitions.size + store.metadata.size + store.damages.length === 0;
-  if (hasNothing && oldest > firstNumber)
-    store.damages.push(wholeDamage('the records are missing', segmentName(oldest)));
+  noteLoss(store, lostFile(names, store.last));
   return store;
 }
 
-async function segmentNumbers(path: string): Promise<number[]> {
-  return (await readdir(path)).flatMap((name) => segmentNumberOf(name) ?? []).sort((a, b) => a - b);
+/** Reports the loss, unless its file is reported already. */
+function noteLoss({ damages }: MergedStore, loss: Loss | undefined): void {
+  if (loss !== undefined && !damages.some(({ file }) => file === loss.file))
+    damages.push(wholeDamage(loss.what, loss.file));
 }
 
 async function segmentBytes(path: string, number: number): Promise<Uint8Array> {
@@ -146,12 +158,17 @@ async function readSegment(store: MergedStore, walk: SegmentWalk): Promise<Chain
   let { join: chainEnd } = walk;
   let from = 0;
   let isEndOfLog = false;
+  let oldestNeeded: number | undefined;
+  let lastRecord: ReadRecord | undefined;
+  let offset: number;
   for (;;) {
-    let offset = from;
+    offset = from;
     const start = { number, from, previousEnd: chainEnd, areRunsChecked: false };
     for (const batch of wholeBatches(records, start)) {
       for (const record of batch.records) {
         const { bodyOffset, bodyBytes } = record;
+        oldestNeeded = oldestNeededAfter(records, record, oldestNeeded);
+        lastRecord = record;
         try {
           noteRecord(summary, record, records.subarray(bodyOffset, bodyOffset + bodyBytes));
         } catch (error) {
@@ -175,10 +192,14 @@ async function readSegment(store: MergedStore, walk: SegmentWalk): Promise<Chain
     }
     const what = `a batch that was acknowledged cannot be read at ${stop.offset}`;
     store.damages.push(wholeDamage(what, file));
+    oldestNeeded = undefined;
     chainEnd = { crc: undefined, batch: undefined };
     if (next === undefined) break;
     from = next;
   }
+  const hasFooter = end < bytes.byteLength;
+  if (!hasFooter) noteLoss(store, lostEnd(bytes, number, { offset, lastRecord }));
+  if (lastRecord !== undefined) store.last = { number, hasFooter, oldestNeeded };
   mergeSegment(store.partitions, store.metadata, { number, summary });
   return isEndOfLog ? undefined : chainEnd;
 }

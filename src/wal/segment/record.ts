@@ -5,8 +5,11 @@
 //
 //   0  u32  CRC-32 of bytes 4 … 39 and the body (of a run: its header)   16  u32  CRC-32 of the record before
 //   4  u8   format version (1)                                           20  u32  partition
-//   5  u8   kind            6  u8  flags           7  u8  zero           24  u53  batch number
+//   5  u8   kind            6  u8  flags           7  u8  writer         24  u53  batch number
 //   8  u32  segment number                        12  u32 body bytes     32  u53  last batch that was known to be synced
+//
+// The writer is 1 if it records the oldest needed segment (`oldestNeededRecord`), and 0 in releases
+// up to 0.10.0, which do not read that byte.
 
 import { assert } from '../../base/assert.ts';
 import {
@@ -27,9 +30,13 @@ import { partitionIdEnd } from '../engine/stored-partition.ts';
 export const recordHeaderBytes = 40;
 export const recordAlignment = 8;
 const formatVersion = 1;
+const writerVersion = 1;
 
 export const StreamKind = {
-  /** Has no body. Marks a clean shutdown, or serves as a sync proof (`sync-proof.ts`). */
+  /**
+   * Changes no partition. It marks a clean shutdown, serves as a sync proof (`sync-proof.ts`), or
+   * has the number of the oldest needed segment (u32) as its body.
+   */
   closed: 1,
   hardState: 2,
   base: 3,
@@ -71,6 +78,13 @@ export const closedRecord: StreamRecord = {
   body: new Uint8Array(0),
 };
 
+/** The record which says that no segment before this one is needed, and that this one may be. */
+export function oldestNeededRecord(segmentNumber: number): StreamRecord {
+  const body = new Uint8Array(4);
+  writeUint32(body, 0, segmentNumber);
+  return { ...closedRecord, body };
+}
+
 interface Metadata {
   readonly name: string;
   /** The record of the value; undefined removes the metadata. */
@@ -93,6 +107,8 @@ export interface ReadRecord extends StreamPosition {
   readonly dropsLog: boolean;
   readonly isMoved: boolean;
   readonly isLast: boolean;
+  /** Its writer removes segments without recording the oldest needed one. */
+  readonly isOfEarlierRelease: boolean;
   readonly crc: number;
   readonly previousCrc: number;
   readonly bodyOffset: number;
@@ -189,6 +205,7 @@ function writeHeader(
     (isLast ? flagLast : 0) |
     (record.dropsLog === true ? flagDropsLog : 0) |
     (record.isMoved === true ? flagMoved : 0);
+  target[at + 7] = writerVersion;
   writeUint32(target, at + 8, position.segmentNumber);
   writeUint32(target, at + 12, record.body.byteLength);
   writeUint32(target, at + 16, previousCrc);
@@ -240,6 +257,7 @@ export function tryReadRecord(
     dropsLog: (flags & flagDropsLog) !== 0,
     isMoved: (flags & flagMoved) !== 0,
     isLast: (flags & flagLast) !== 0,
+    isOfEarlierRelease: segment[offset + 7] === 0,
     crc,
     segmentNumber,
     previousCrc,

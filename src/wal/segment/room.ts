@@ -19,7 +19,8 @@ import { assert, must } from '../../base/assert.ts';
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { diskFullError } from '../engine/reserve.ts';
 import type { StoreEvents } from '../engine/store-shell.ts';
-import { isOutOfSpace, type StoredFile } from '../files/files.ts';
+import { blockEnd } from '../files/direct-writes.ts';
+import { isOutOfSpace, type StoredFile, usedName } from '../files/files.ts';
 import { allocateEnds, isHoleRefused, wantsHoles } from './holes.ts';
 import { reserveName, segmentName, spareName } from './names.ts';
 import { recordBytes, StreamKind, type StreamRecord } from './record.ts';
@@ -63,6 +64,8 @@ export interface SpaceNeed {
   /** The size of the batch plus its likely share of the footer. */
   readonly roomBytes: number;
   readonly mayUseReserve: boolean;
+  /** For the cleaner: all that it must still copy. On a full disk, a file for that much will do. */
+  readonly restBytes?: number;
 }
 
 export function spaceNeededFor(
@@ -77,6 +80,14 @@ export function spaceNeededFor(
     footerBytes += kind === StreamKind.metadata ? bytes : Math.min(bytes / 2, footerBytesPerRecord);
   }
   return { byteLength, roomBytes: byteLength + footerBytes, mayUseReserve };
+}
+
+/**
+ * What the cleaner needs in order to free any one segment. Batches and snapshots leave that much of
+ * the disk free, or dead segments could keep it full forever.
+ */
+export function cleaningBytesOf(store: SegmentStore): number {
+  return Math.min(store.liveBytes, store.longestBytes);
 }
 
 /** @throws DISK_FULL `byteLength` more bytes would leave too little of the disk */
@@ -124,13 +135,15 @@ export async function makeRoom(store: SegmentStore, need: SpaceNeed): Promise<vo
   try {
     await prepare(store, Math.max(usualBytes, neededBytes + reserveBytesOf(store)));
   } catch (error) {
+    if (!isKommanderError(error, 'DISK_FULL')) throw error;
     // On a full disk, an essential batch (one without application data, such as a vote) may use the
     // reserve file as a short next segment. After a crash, that file may have been renamed already,
     // and is then `store.nextSegment`.
     const shortBytes = store.nextSegment?.byteLength ?? store.reserveBytes ?? 0;
-    const isEnough = need.mayUseReserve && neededBytes <= shortBytes;
-    if (!isEnough || !isKommanderError(error, 'DISK_FULL')) throw error;
-    await prepare(store, shortBytes, useReserveAsNextFile);
+    if (need.mayUseReserve && neededBytes <= shortBytes)
+      await prepare(store, shortBytes, useReserveAsNextFile);
+    else if (need.restBytes === undefined) throw error;
+    else await prepare(store, blockEnd(neededBytes + need.restBytes + reserveBytesOf(store)));
   }
   if (last !== undefined && !store.isSealed) await seal(store, last);
   const next = must(store.nextSegment, 'it was prepared');
@@ -138,11 +151,26 @@ export async function makeRoom(store: SegmentStore, need: SpaceNeed): Promise<vo
   store.nextSegment = undefined;
   store.segments.push(next);
   store.totalBytes += next.byteLength;
+  store.longestBytes = Math.max(store.longestBytes, next.byteLength);
+  store.recordedOldest = undefined;
   store.isSealed = false;
   store.isExhausted = false;
   store.endOffset = 0;
   store.filledOffset = 0;
   store.syncProof = { unprovenBatch: undefined, isWritten: false };
+}
+
+/**
+ * Creates the file `usedName`, which must follow the first segment. It only reveals later losses,
+ * so it needs no sync, and a full disk puts it off until the next `open`.
+ */
+export async function markUsed(store: SegmentStore): Promise<void> {
+  store.isMarkedUsed = true;
+  try {
+    await (await store.files.open(usedName, { create: true })).close();
+  } catch (error) {
+    if (!isOutOfSpace(error)) throw error;
+  }
 }
 
 function reserveBytesOf({ segmentBytes }: SegmentStore): number {
@@ -310,6 +338,8 @@ export function retireOldest(store: SegmentStore): Promise<void> {
   const [oldest] = store.segments;
   assert(oldest !== undefined && oldest !== store.segments.at(-1), 'the last segment is written');
   assert(oldest.liveBytes === 0, 'what is needed was moved');
+  assert(store.recordedOldest === oldest.number + 1, 'a record says that it is not needed');
+  assert(store.syncedBatch === store.lastBatch, 'that record and the copies are synced');
   store.segments.shift();
   store.totalBytes -= oldest.byteLength;
   return changeDirectory(store, async () => {

@@ -16,6 +16,7 @@ import {
   type RecordPosition,
   unlessMalformed,
 } from '../engine/damage.ts';
+import { type Loss, lostEnd, oldestNeededAfter } from './losses.ts';
 import {
   type ReadRecord,
   recordAlignment,
@@ -32,6 +33,10 @@ export interface ScannedSegment extends SegmentEnd {
   readonly endOffset: number;
   /** The offset of the first batch that no record proves to be synced. */
   readonly unsyncedOffset: number;
+  /** The number of the oldest needed segment, if the records say it. */
+  readonly oldestNeeded: number | undefined;
+  /** Set if the file was shortened. */
+  readonly loss: Loss | undefined;
 }
 
 /**
@@ -58,19 +63,25 @@ export function scanSegment(
   let end = previousEnd;
   const startOffsets: number[] = [];
   let unsyncedCount = 0;
+  let oldestNeeded: number | undefined;
+  let lastRecord: ReadRecord | undefined;
   for (const batch of wholeBatches(bytes, { number, from: 0, previousEnd, areRunsChecked: true })) {
     for (const record of batch.records) {
       decodeOrThrowCorrupt(positionOf(bytes, record, name), () =>
         noteRecord(summary, record, bodyOf(bytes, record)),
       );
       unsyncedCount = record.batchNumber - record.syncedBatch;
+      oldestNeeded = oldestNeededAfter(bytes, record, oldestNeeded);
+      lastRecord = record;
     }
     startOffsets.push(endOffset);
     ({ endOffset, end } = batch);
   }
   // By the last record, the final `unsyncedCount` batches, including its own, may not be synced.
   const unsyncedOffset = startOffsets.at(-unsyncedCount) ?? 0;
-  return { summary, endOffset, unsyncedOffset, lastCrc: end.crc ?? 0, lastBatch: end.batch ?? 0 };
+  const loss = lostEnd(bytes, number, { offset: endOffset, lastRecord });
+  const chainEnd = { lastCrc: end.crc ?? 0, lastBatch: end.batch ?? 0 };
+  return { summary, endOffset, unsyncedOffset, oldestNeeded, loss, ...chainEnd };
 }
 
 export interface WholeBatch {

@@ -18,7 +18,8 @@ import { firstNumber, segmentName } from './names.ts';
 import type { FoundStore } from './open.ts';
 import type { PlacedMetadata, PlacedRun, SegmentPartition } from './places.ts';
 import { emptyPlacedRuns } from './places.ts';
-import type { SegmentSummary } from './summary.ts';
+import { recordBytes } from './record.ts';
+import { footerBytesPerRun, type SegmentSummary } from './summary.ts';
 import type { SyncProof } from './sync-proof.ts';
 
 /** How many sealed segments (full, and closed with a footer) stay open for reading. */
@@ -29,7 +30,7 @@ export interface Segment {
   readonly byteLength: number;
   /** Open, or being opened. */
   file: Promise<StoredFile> | undefined;
-  /** Total size of the runs in it that are needed. */
+  /** The space of the runs in it that are needed, with their headers and their share of the footer. */
   liveBytes: number;
   /** Reads in progress. */
   readerCount: number;
@@ -54,6 +55,14 @@ export interface SegmentStore {
   /** The sums of `byteLength` and `liveBytes` over `segments`. */
   totalBytes: number;
   liveBytes: number;
+  /** The size of the longest segment since `open`, and at least `segmentBytes`. */
+  longestBytes: number;
+  /** The number of the oldest segment that may have live records. */
+  oldestNeeded: number;
+  /** The `oldestNeeded` that this process has recorded in the last segment, if any. */
+  recordedOldest: number | undefined;
+  /** Whether the file `usedName` exists. */
+  isMarkedUsed: boolean;
   /**
    * Whether there is a spare file of `segmentBytes`: the file of a removed segment, kept for reuse
    * so that the next segment need not be allocated.
@@ -115,6 +124,13 @@ export function newStore(
     isSealed: last?.endOffset === undefined,
     totalBytes: found.segments.reduce((sum, { byteLength }) => sum + byteLength, 0),
     liveBytes: 0,
+    longestBytes: found.segments.reduce(
+      (most, each) => Math.max(most, each.byteLength),
+      options.segmentBytes,
+    ),
+    oldestNeeded: found.segments[0]?.number ?? firstNumber,
+    recordedOldest: undefined,
+    isMarkedUsed: found.isMarkedUsed,
     hasSpareFile: found.spareBytes === options.segmentBytes,
     endOffset: last?.endOffset ?? 0,
     reserveBytes: found.reserveBytes,
@@ -182,15 +198,19 @@ export function noteLive(
   store: SegmentStore,
   run: Pick<PlacedRun, 'segmentNumber' | 'byteLength'>,
 ): void {
-  segmentAt(store, run.segmentNumber).liveBytes += run.byteLength;
-  store.liveBytes += run.byteLength;
+  segmentAt(store, run.segmentNumber).liveBytes += spaceOfRun(run.byteLength);
+  store.liveBytes += spaceOfRun(run.byteLength);
 }
 
 export function noteDead(store: SegmentStore, runs: readonly PlacedRun[]): void {
   for (const { segmentNumber, byteLength } of runs) {
-    segmentAt(store, segmentNumber).liveBytes -= byteLength;
-    store.liveBytes -= byteLength;
+    segmentAt(store, segmentNumber).liveBytes -= spaceOfRun(byteLength);
+    store.liveBytes -= spaceOfRun(byteLength);
   }
+}
+
+function spaceOfRun(byteLength: number): number {
+  return recordBytes(byteLength) + footerBytesPerRun;
 }
 
 /** The segment's file. Opens it if necessary. */

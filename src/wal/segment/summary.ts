@@ -190,6 +190,8 @@ export function firstRunPositionFrom(runs: readonly SummaryRun[], index: LogInde
 
 export const trailerBytes = 32;
 const trailerChecksummedBytes = 28;
+/** About what a run adds to the footer. */
+export const footerBytesPerRun = 20;
 
 /** Space to leave for the footer and the trailer. A larger footer is not written. */
 export function footerBytesLikely(summary: SegmentSummary): number {
@@ -197,7 +199,13 @@ export function footerBytesLikely(summary: SegmentSummary): number {
   summary.metadata.forEach((value, name) => {
     metadataBytes += 16 + 3 * name.length + (value?.byteLength ?? 0);
   });
-  return 64 + trailerBytes + metadataBytes + 128 * summary.partitions.size + 20 * summary.runCount;
+  return (
+    64 +
+    trailerBytes +
+    metadataBytes +
+    128 * summary.partitions.size +
+    footerBytesPerRun * summary.runCount
+  );
 }
 
 /** Encodes the footer and the trailer that locates it. The footer will be written at `offset`. */

@@ -37,7 +37,7 @@ test('the journal does not grow with the log (slow)', async () => {
     await wal.close();
     assert.ok(longest > journalBytesMax, 'the bound is reached');
     assert.ok(longest < journalBytesMax + 1_100_000, `longer by one batch at most, was ${longest}`);
-    assert.deepEqual(await readdir(path), ['KOMMANDER', 'LOCK', databaseName]);
+    assert.deepEqual(await readdir(path), ['KOMMANDER', 'LOCK', 'USED', databaseName]);
   });
 });
 

@@ -19,8 +19,6 @@ import { databaseName, journalName, sqliteCall } from './store.ts';
 export interface SqliteMirror {
   /** Undefined: the store has no database, or an empty one. */
   readonly database: DatabaseSync | undefined;
-  /** Whether there is a journal, but no database. */
-  readonly hasOnlyJournal: boolean;
   readonly close: () => Promise<void>;
 }
 
@@ -33,8 +31,7 @@ export async function openMirror(path: string): Promise<SqliteMirror> {
   const [databaseBytes, journalBytes] = await Promise.all(
     [databaseName, journalName].map((name) => byteLengthOf(path, name)),
   );
-  if (databaseBytes === 0)
-    return { database: undefined, hasOnlyJournal: journalBytes !== 0, async close() {} };
+  if (databaseBytes === 0) return { database: undefined, async close() {} };
   const { DatabaseSync } = await importSqlite();
   if (journalBytes === 0) {
     const url = pathToFileURL(resolve(path, databaseName));
@@ -42,7 +39,6 @@ export async function openMirror(path: string): Promise<SqliteMirror> {
     const database = sqliteCall(path, () => new DatabaseSync(url, { readOnly: true }));
     return {
       database,
-      hasOnlyJournal: false,
       close: async () => database.close(),
     };
   }
@@ -52,7 +48,6 @@ export async function openMirror(path: string): Promise<SqliteMirror> {
     const database = sqliteCall(path, () => new DatabaseSync(join(copy, databaseName)));
     return {
       database,
-      hasOnlyJournal: false,
       async close() {
         database.close();
         await remove();

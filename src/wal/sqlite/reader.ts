@@ -32,7 +32,7 @@ import { openMirror } from './mirror.ts';
 import { provenBatch } from './recovery.ts';
 import { partitionIdOf } from './scan.ts';
 import { runSteps, type SqliteRow, type SqliteSource, type SqliteStep, stepsOf } from './steps.ts';
-import { blob, databaseName, journalName, schemaVersion } from './store.ts';
+import { blob, databaseName, journalName, lossOfDatabase, schemaVersion } from './store.ts';
 
 /** How many problems SQLite may report about its pages. */
 const pageFindingsMax = 100;
@@ -44,12 +44,12 @@ const pageFindingsMax = 100;
  * @throws WAL_FAILED the directory cannot be read, or there is no space for a copy of the database
  */
 export async function readSqliteStore(path: string): Promise<StoreReader> {
-  const { database, hasOnlyJournal, close } = await openMirror(path);
+  const { database, close } = await openMirror(path);
+  const loss = lossOfDatabase(path);
   return {
     async *items(only) {
       if (database !== undefined) yield* itemsOf({ path, database }, only);
-      else if (hasOnlyJournal)
-        yield unlocatedDamage('the file is empty or missing, but its journal is there');
+      else if (loss !== undefined) yield unlocatedDamage(loss);
     },
     close,
   };

@@ -4,7 +4,7 @@
 // batch changes. A run is a row with contiguous entries of one term; a base is the point from which
 // a log is replayed.
 
-import { closeSync, openSync, statSync, writeSync } from 'node:fs';
+import { closeSync, existsSync, openSync, statSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { assert, must } from '../../base/assert.ts';
@@ -15,7 +15,7 @@ import { importSqlite, sqliteCodeOf } from '../directory/node-sqlite.ts';
 import { corrupt, decodeOrThrowCorrupt, unlessMalformed } from '../engine/damage.ts';
 import { encodeBatchMark } from '../engine/record.ts';
 import { shortenedRun } from '../engine/run-rows.ts';
-import { isOutOfSpace } from '../files/files.ts';
+import { isOutOfSpace, usedName } from '../files/files.ts';
 import type { SqliteOperation } from './operations.ts';
 
 export const databaseName = 'log.sqlite';
@@ -70,7 +70,8 @@ type Statements = Readonly<Record<SqliteOperation[0] | 'selectRun', StatementSyn
  */
 export async function openDatabase(path: string): Promise<SqliteStore> {
   const { DatabaseSync } = await importSqlite();
-  checkFiles(path);
+  const loss = lossOfDatabase(path);
+  if (loss !== undefined) throw corrupt(loss, { file: databaseName });
   const database = sqliteCall(path, () => new DatabaseSync(join(path, databaseName)));
   try {
     return sqliteCall(path, () => {
@@ -301,13 +302,24 @@ function resultCodeOf(cause: unknown): number | undefined {
 }
 
 /**
- * A journal next to an empty or missing database means damage. Check that first, because SQLite
- * would treat the database as new and delete the journal.
+ * Why the empty or missing database in `path` is not that of a new store, if it is not. Ask before
+ * SQLite opens it, because SQLite would treat the database as new and delete the journal.
  */
-function checkFiles(path: string): void {
-  const databaseBytes = byteLengthOf(join(path, databaseName));
-  if (databaseBytes === 0 && byteLengthOf(join(path, journalName)) > 0)
-    throw corrupt('the file is empty or missing, but its journal is there', { file: databaseName });
+export function lossOfDatabase(path: string): string | undefined {
+  if (byteLengthOf(join(path, databaseName)) > 0) return undefined;
+  if (byteLengthOf(join(path, journalName)) > 0)
+    return 'the file is empty or missing, but its journal is there';
+  if (!existsSync(join(path, usedName))) return undefined;
+  return 'the file is empty or missing, but the store was in use';
+}
+
+/** Creates the file `usedName`. It only reveals later losses, so a full disk may put it off. */
+export function markUsed({ path }: SqliteStore): void {
+  try {
+    closeSync(openSync(join(path, usedName), 'a', 0o600));
+  } catch (error) {
+    if (!isOutOfSpace(error)) throw error;
+  }
 }
 
 function byteLengthOf(file: string): number {

@@ -20,6 +20,7 @@ import {
   checkpoint,
   closeDatabase,
   isCheckpointDue,
+  markUsed,
   openDatabase,
   readRuns,
   type SqliteStore,
@@ -87,6 +88,7 @@ async function open(path: string): Promise<OpenedSqliteStore> {
     // A killed process may have left unsynced data. From now on that data must survive a power
     // loss.
     checkpoint(database);
+    markUsed(database);
     store = database;
     return { ...scanned, mark };
   } catch (error) {

@@ -36,6 +36,20 @@ test('a store with partitions but without a bootstrap record is damaged', async 
   assert.equal(error.code, 'WAL_CORRUPT');
 });
 
+test('a store whose term is older than its log has lost a vote, and does not open', async () => {
+  const wal = await storeOfNode();
+  await using cluster = nodeCluster({ nodes: 1 });
+  const hardState = { term: 0, votedFor: undefined, commitIndex: 0 };
+  const broken = changed(wal, (contents) => ({
+    ...contents,
+    partitions: contents.partitions.map((each) =>
+      each.partitionId === 1 ? { ...each, hardState } : each,
+    ),
+  }));
+  const error = await cluster.driveFailure(cluster.open('a', { wal: broken }));
+  assert.deepEqual([error.code, error.details], ['WAL_CORRUPT', { partitionId: 1 }]);
+});
+
 test('a bootstrap record of a later version, or a damaged one, keeps the node from opening', async () => {
   const wal = await storeOfNode();
   await using cluster = nodeCluster({ nodes: 1 });

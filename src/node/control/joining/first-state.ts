@@ -182,7 +182,7 @@ function isReplaceable({ isComplete, origin }: Genesis, { partitions }: WalConte
  * All partitions of the cluster. They are loaded from the store, or created with all initial
  * members as voters if the store is empty or has another bootstrap record.
  *
- * @throws WAL_CORRUPT a partition is missing
+ * @throws WAL_CORRUPT a partition is missing, or its term and vote
  */
 export function storedPartitions(
   genesis: Genesis,
@@ -201,12 +201,22 @@ export function storedPartitions(
     }));
   }
   const storedIds = new Set(contents.partitions.map(({ partitionId }) => partitionId));
-  const partitionId = partitionIdsOf(map).find((id) => !storedIds.has(id));
+  const mappedIds = new Set(partitionIdsOf(map));
+  const partitionId = [...mappedIds].find((id) => !storedIds.has(id));
   // A partition is written in one batch with the map that names it, so a missing one was lost.
   // Recreating it could lead to a second vote in the same term.
   if (partitionId !== undefined) {
     throw new KommanderError(
       `partition ${partitionId} is missing in the store, although it was written together with the partition map. ${readmissionAdvice}`,
+      { code: 'WAL_CORRUPT', details: { partitionId } },
+    );
+  }
+  for (const stored of contents.partitions) {
+    const { partitionId } = stored;
+    const loss = mappedIds.has(partitionId) ? lossOfVote(stored) : undefined;
+    if (loss === undefined) continue;
+    throw new KommanderError(
+      `the log store is damaged at partition ${partitionId}: ${loss}. ${readmissionAdvice}`,
       { code: 'WAL_CORRUPT', details: { partitionId } },
     );
   }
@@ -225,4 +235,22 @@ function isInUse(
   // A split may be ahead of the map. A partition without a vote or a log is left over from a
   // bootstrap record that was replaced.
   return partitionId < map.nextPartitionId || lastIndex > 0 || hardState.term > 0;
+}
+
+/**
+ * Says what is wrong if a partition's hard state is missing or older than its log, for opening and
+ * for `wal verify`. A node stores a term before or with its entries, so a part of its store is lost.
+ */
+export function lossOfVote({
+  hardState,
+  base,
+  termRuns,
+}: {
+  readonly hardState?: { readonly term: number } | undefined;
+  readonly base?: { readonly term: number } | undefined;
+  readonly termRuns?: readonly { readonly term: number }[];
+}): string | undefined {
+  const logTerm = Math.max(base?.term ?? 0, termRuns?.at(-1)?.term ?? 0);
+  if (hardState !== undefined && hardState.term >= logTerm) return undefined;
+  return `there is no hard state of term ${logTerm} or later`;
 }

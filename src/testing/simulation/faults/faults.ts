@@ -46,6 +46,7 @@ import {
   stallMachine,
   transfer,
 } from './interventions.ts';
+import { loseStores } from './lost-stores.ts';
 import { changeMembers } from './membership.ts';
 import { alternate, comeback, divide, duel, lostWord, tryTransferToCatchingUp } from './moments.ts';
 import { ambush } from './range-ambush.ts';
@@ -90,6 +91,7 @@ const faultActions: Readonly<Record<FaultKind, (world: World, random: Random) =>
   place: (world, random) => place(world, random, somePartition(world, random)),
   ambush,
   desert,
+  loseStores,
   stall: (world, random) =>
     stallMachine(world, random, someHost(world, random), somePartition(world, random)),
 

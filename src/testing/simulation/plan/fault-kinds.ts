@@ -82,6 +82,7 @@ export const faultKinds = {
   lull: 'all clients pause, so that partitions fall asleep',
   desert:
     'a leader is cut off while it pauses, is suspended or hands over, or while the others restart',
+  loseStores: 'a node restarts with its log, but without the stores of its state machines',
 } as const;
 
 /** A failure, or a change by an operator, that the simulator can bring about during a run. */

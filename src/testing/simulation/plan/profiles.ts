@@ -144,6 +144,7 @@ export type ProfileName =
   | 'images'
   | 'fleet'
   | 'ranges'
+  | 'stores'
   | 'elastic'
   | 'named'
   | 'dozens'
@@ -357,6 +358,24 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
       'machineAhead',
       'machineBehind',
     ],
+  }),
+  /** Machines lose their own stores while members change and partitions split and merge. */
+  stores: profile({
+    weights: {
+      loseStores: 30,
+      splitRange: 20,
+      mergeRanges: 25,
+      moveReplicas: 20,
+      checkpoint: 20,
+      stall: 5,
+      crash: 3,
+      transfer: 3,
+    },
+    offPercent: 10,
+    gapMs: [120, 300],
+    trailingEntries: [0],
+    checkpointEntries: [5, 30],
+    promises: ['storeLost', 'splitDone', 'mergeDone'],
   }),
   /** The nodes and the partitions change at the same time. */
   elastic: profile({

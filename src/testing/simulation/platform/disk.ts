@@ -59,6 +59,8 @@ export interface SimulatedDisk {
    * @returns whether there is such a record
    */
   tryDamage(): boolean;
+  /** By how much the log's files exceed the bound of the manual, if their engine has one. */
+  excessBytes?(): Promise<number>;
   /**
    * Simulates bit rot: flips a bit of a stored snapshot whose name begins with `namePrefix`.
    * @returns its name, if there is one
@@ -105,7 +107,7 @@ export const syncMsHealthy = 1;
 
 /** The part of a disk that does not depend on the engine of its log. */
 export interface DiskBase
-  extends Omit<SimulatedDisk, 'wal' | 'crash' | 'wipe' | 'image' | 'tryDamage'> {
+  extends Omit<SimulatedDisk, 'wal' | 'crash' | 'wipe' | 'image' | 'tryDamage' | 'excessBytes'> {
   readonly snapshotFiles: DiskFiles;
   failureCount: number;
   refusedCount: number;

@@ -2,8 +2,9 @@
 // same faults as the disk of the RocksDB engine (`disk.ts`).
 
 import { must } from '../../../base/assert.ts';
-import type { Random } from '../../../base/random.ts';
-import { type ReadRecord, tryReadRecord } from '../../../wal/segment/record.ts';
+import { type Random, seededRandom } from '../../../base/random.ts';
+import { findStore } from '../../../wal/segment/open.ts';
+import { type ReadRecord, recordBytes, tryReadRecord } from '../../../wal/segment/record.ts';
 import { segmentWal } from '../../../wal/segment.ts';
 import {
   type CrashKind,
@@ -64,8 +65,25 @@ export function segmentDisk(options: {
       };
     },
     tryDamage: () => tryDamage(random, files),
+    excessBytes: () => excessBytes(files),
   };
   return Object.assign(disk, engine);
+}
+
+/** The files may take twice the space of the needed records, plus eight segments. */
+async function excessBytes(files: SimulatedFiles): Promise<number> {
+  const excess = files.usedBytes() - 8 * segmentBytes;
+  if (excess <= 0) return 0;
+  // Opening writes, so it gets a copy.
+  const copy = simulatedFiles(seededRandom(0));
+  copy.restore(files.contents());
+  const owner = { isDead: false, async beforeStep() {}, async afterStep() {} };
+  const { partitions, metadata } = await findStore(copy.attach(owner));
+  const neededBytes = [
+    ...partitions.flatMap(({ runs, base }) => [...runs.columns.byteLength, base?.byteLength ?? 0]),
+    ...[...metadata.values()].map(({ record }) => record.byteLength),
+  ].reduce((sum, bytes) => sum + recordBytes(bytes), 0);
+  return Math.max(0, excess - 2 * neededBytes);
 }
 
 /** The hooks that delay each file operation, fail it, or crash the process in it. */

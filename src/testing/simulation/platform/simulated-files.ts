@@ -26,6 +26,10 @@ export interface FilesOwner {
 }
 
 export interface SimulatedFiles {
+  /** The size of the disk. A write that needs more fails with ENOSPC. Infinite at first. */
+  capacityBytes: number;
+  /** What the files take, without their holes. */
+  usedBytes(): number;
   attach(owner: FilesOwner): Files;
   /** Simulates a power loss. @returns what became of the unsynced bytes */
   losePower(): UnsyncedFate;
@@ -74,8 +78,17 @@ export function simulatedFiles(
   const changed = (): void => {
     changes.push(new Map(names));
   };
-  return {
+  const freeBytes = (): number => Math.max(0, disk.capacityBytes - disk.usedBytes());
+  const disk: SimulatedFiles = {
+    capacityBytes: Number.POSITIVE_INFINITY,
+    usedBytes() {
+      let bytes = 0;
+      for (const { content, holes } of names.values())
+        bytes += content.byteLength - holes.size * blockBytes;
+      return bytes;
+    },
     attach: (owner) => ({
+      freeBytes,
       async claim() {
         if (lockHolder !== undefined && !lockHolder.isDead && lockHolder !== owner) {
           throw new KommanderError('the simulated store is open elsewhere', { code: 'WAL_LOCKED' });
@@ -98,7 +111,7 @@ export function simulatedFiles(
           names.set(name, file);
           changed();
         }
-        return openFile(file, owner, random);
+        return openFile(file, { owner, random, freeBytes });
       },
       async rename(from, to) {
         await owner.beforeStep('names', 0);
@@ -162,6 +175,7 @@ export function simulatedFiles(
     },
     contents: () => new Map([...names].map(([name, { content }]) => [name, content])),
   };
+  return disk;
 }
 
 /** Takes an image of files that no process uses. @returns a function that restores the image */
@@ -175,7 +189,14 @@ function newFile(): SimulatedFile {
   return { ...empty, unsynced: [], syncedCount: 0, holes: new Set() };
 }
 
-function openFile(file: SimulatedFile, owner: FilesOwner, random: Random): StoredFile {
+function openFile(
+  file: SimulatedFile,
+  {
+    owner,
+    random,
+    freeBytes,
+  }: { readonly owner: FilesOwner; readonly random: Random; readonly freeBytes: () => number },
+): StoredFile {
   return {
     byteLength: file.content.byteLength,
     hasHoles: file.holes.size > 0,
@@ -184,8 +205,11 @@ function openFile(file: SimulatedFile, owner: FilesOwner, random: Random): Store
       const end = position + bytes.byteLength;
       const holes = blocksOf(position, end).filter((block) => file.holes.has(block));
       const addedBytes = Math.max(0, end - Math.max(position, file.content.byteLength));
+      const growthBytes = addedBytes + holes.length * blockBytes;
       try {
-        await owner.beforeStep('write', addedBytes + holes.length * blockBytes);
+        await owner.beforeStep('write', growthBytes);
+        if (growthBytes > freeBytes())
+          throw Object.assign(new Error('the simulated disk is used up'), { code: 'ENOSPC' });
       } catch (error) {
         const failingBlock = holes.length > 0 ? (holes[random.below(holes.length)] as number) : 0;
         if (failingBlock * blockBytes > position)

@@ -47,6 +47,23 @@ export async function heal(world: World, clients: Clients): Promise<void> {
   await checkEqualStates(world);
   await checkCompared(world);
   await checkLogs(world);
+  await checkSpace(world);
+}
+
+/** Gives each log store up to ten seconds without writes to free its space. */
+async function checkSpace(world: World): Promise<void> {
+  for (const { host } of openProcesses(world)) {
+    for (let waitedMs = 0; ; waitedMs += 1_000) {
+      const excessBytes = (await host.disk.excessBytes?.()) ?? 0;
+      if (excessBytes === 0) break;
+      if (waitedMs === 10_000)
+        throw new ViolationError(
+          'The files of a log store follow its live log',
+          `those of ${host.nodeId} exceed their bound by ${excessBytes} bytes`,
+        );
+      await run(world, 1_000);
+    }
+  }
 }
 
 /** Lets time pass. @throws ViolationError */
