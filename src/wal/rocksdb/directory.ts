@@ -49,7 +49,7 @@ export interface RocksDbDirectory {
    */
   dropKeptLogs(names: readonly string[]): Promise<void>;
   /** Keeps a mark among the copies, as a proof that does not depend on the logs. */
-  keepMarkAside?(mark: BatchMark): Promise<void>;
+  _keepMarkAside?(mark: BatchMark): Promise<void>;
   /** The highest batch of the store that the copies prove to have been synced, or 0. */
   provenBatch(identity: string): Promise<number>;
   /** Removes all copies: nothing was lost. */
@@ -97,7 +97,7 @@ export function fileDirectory(path: string): RocksDbDirectory {
     unreadableEnd: () => unreadableEnd(path),
     keepLogsAside: () => keepLogsAside(path),
     dropKeptLogs: (names) => dropKeptLogs(path, names),
-    keepMarkAside: (mark) => keepMarkAside(path, mark),
+    _keepMarkAside: (mark) => keepMarkAside(path, mark),
     provenBatch: (identity) => provenBatch(path, identity),
     forgetKeptLogs: () => forgetKeptLogs(path),
     freeBytes: () => freeBytesAt(path),

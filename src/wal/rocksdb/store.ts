@@ -139,7 +139,7 @@ export async function closeStore(
     if (isHealthy && interruption === undefined && syncedBatch > openedBatch) {
       await proveLastBatch(store);
       const batchNumber = store.lastBatch + 1;
-      await directory.keepMarkAside?.({ identity: handle.identity, batchNumber, syncedBatch });
+      await directory._keepMarkAside?.({ identity: handle.identity, batchNumber, syncedBatch });
     }
   } finally {
     await handle.close();

@@ -359,7 +359,9 @@ function isAlive(store: SegmentStore, survivor: Survivor, segmentNumber: number)
   return location?.segmentNumber === segmentNumber && location.offset === offset;
 }
 
-/** The first of the newest hard states, compaction marks and metadata that only this segment has. */
+/**
+ * The first of the newest hard states, compaction marks and metadata that only this segment has.
+ */
 function pinnedRecords(
   store: SegmentStore,
   segmentNumber: number,

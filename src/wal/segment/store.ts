@@ -30,7 +30,9 @@ export interface Segment {
   readonly byteLength: number;
   /** Open, or being opened. */
   file: Promise<StoredFile> | undefined;
-  /** The space of the runs in it that are needed, with their headers and their share of the footer. */
+  /**
+   * The space of the runs in it that are needed, with their headers and their share of the footer.
+   */
   liveBytes: number;
   /** Reads in progress. */
   readerCount: number;

@@ -239,7 +239,8 @@ function isInUse(
 
 /**
  * Says what is wrong if a partition's hard state is missing or older than its log, for opening and
- * for `wal verify`. A node stores a term before or with its entries, so a part of its store is lost.
+ * for `wal verify`. A node stores a term before or with its entries, so a part of its store is
+ * lost.
  */
 export function lossOfVote({
   hardState,

@@ -117,8 +117,8 @@ export function sweepSnapshots(replicas: Replicas, partition: Partition): void {
 
 /**
  * Removes a snapshot or its draft, unless it is needed. A running replica removes them in no other
- * way: the names of received snapshots repeat, so what one transfer gives up may be what another has
- * installed.
+ * way: the names of received snapshots repeat, so what one transfer gives up may be what another
+ * has installed.
  */
 export async function removeSnapshot(
   replicas: Replicas,
