@@ -2,7 +2,7 @@
 // Alone: these tests block the threads that all stores of a process share.
 
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import dns from 'node:dns';
 import { closeSync, constants, openSync, writeFileSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
@@ -76,4 +76,23 @@ test('all requests to a bucket share one lookup of its name', async (t) => {
   assert.deepEqual(await Promise.all(lookups), [addresses, '127.0.0.1']);
   void lookUp(true);
   assert.equal(answers.length, 2, 'no answer is kept');
+});
+
+test('a process ends although a call hangs (slow)', { skip: lacks('Linux') }, (t) => {
+  const root = temporaryDirectory(t);
+  execFileSync('mkfifo', [join(root, 'pipe')]);
+  const source = (path: string): string => JSON.stringify(import.meta.resolve(`../../src/${path}`));
+  const endOf = (name: string): string | number | null => {
+    const program = `
+      import { directoryStore } from ${source('backup/stores/directory.ts')};
+      import { exitProcess } from ${source('ports/thread-pool.ts')};
+      import { systemClock } from ${source('time/system-clock.ts')};
+      process.on('SIGTERM', () => {});
+      void directoryStore(${JSON.stringify(root)}).probe('${name}', {});
+      await exitProcess(systemClock, 0);`;
+    const limits = { timeout: 60_000, killSignal: 'SIGKILL' } as const;
+    const ended = spawnSync(process.execPath, ['--input-type=module', '-e', program], limits);
+    return ended.signal ?? ended.status;
+  };
+  assert.deepEqual([endOf('none'), endOf('pipe')], [0, 'SIGTERM']);
 });

@@ -4,6 +4,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { backupSettings } from '../../../src/backup/options.ts';
+import { seededRandom } from '../../../src/base/random.ts';
+import { feedLimits } from '../../../src/node/replica/feed/log-pages.ts';
 import type { ServeOptions } from '../../../src/server/options/serve.ts';
 import { backupOf as optionOf } from '../../../src/server/serve/backup.ts';
 import { systemClock } from '../../../src/time/system-clock.ts';
@@ -14,13 +16,15 @@ import {
   backupOf,
   countsAt,
   dateOf,
+  fickleStore,
   settingsFor,
   textsAt,
 } from '../../support/continuous-backups.ts';
 import { counterCluster, keys } from '../../support/counter-cluster.ts';
 import { journal } from '../../support/journal.ts';
+import { lowerLimits } from '../../support/lower-limits.ts';
 import { type MemoryStore, memoryStore } from '../../support/memory-store.ts';
-import { type NodeCluster, nodeCluster } from '../../support/node-cluster.ts';
+import type { NodeCluster } from '../../support/node-cluster.ts';
 
 async function writeFor(cluster: NodeCluster, seconds: number): Promise<void> {
   for (let count = 0; count < seconds / 5; count++) {
@@ -128,24 +132,29 @@ for (const repair of ['rebuild', 'rebuild and crash', 'removal'])
     assert.equal(store.objects.size, size, 'the new base stays');
   });
 
+/** Node a ships, and its replica stops at the second batch of entries. */
+async function withFailingShipper(store: MemoryStore): Promise<NodeCluster> {
+  const cluster = await opened({
+    settings: settingsFor(store),
+    machine(nodeId) {
+      const machine = journal();
+      const apply: typeof machine.apply = (entries) => {
+        assert.ok(nodeId !== 'a' || machine.entries.length === 0, 'this replica fails');
+        return machine.apply(entries);
+      };
+      return { ...machine, apply };
+    },
+  });
+  await cluster.makeLeader('a', 0);
+  await cluster.makeLeader('b', 1);
+  return cluster;
+}
+
 for (const needsBase of [false, true])
   test(`a stopped replica of the shipper does not stop ${needsBase ? 'a new base' : 'the entries'}`, async () => {
     let isAway = needsBase;
     const store = memoryStore(() => assert.ok(!isAway));
-    await using cluster = nodeCluster({
-      settings: settingsFor(store),
-      machine(nodeId) {
-        const machine = journal();
-        const apply: typeof machine.apply = (entries) => {
-          assert.ok(nodeId !== 'a' || machine.entries.length === 0, 'this replica fails');
-          return machine.apply(entries);
-        };
-        return { ...machine, apply };
-      },
-    });
-    await cluster.openAll();
-    await cluster.makeLeader('a', 0);
-    await cluster.makeLeader('b', 1);
+    await using cluster = await withFailingShipper(store);
     for (const name of ['one', 'two', 'three']) {
       await cluster.drive(cluster.node('b').replicate(1, 'put', Buffer.from(name)));
       await cluster.run(2_000);
@@ -155,3 +164,41 @@ for (const needsBase of [false, true])
     assert.equal(backupOf(cluster, 'b')?.shipper, 'a');
     assert.deepEqual(await textsAt(store), ['one', 'two', 'three']);
   });
+
+test('pages that are fetched ahead from a peer give each entry once, whatever their sizes', async (t) => {
+  lowerLimits(t, feedLimits, { pageBytesMax: 1_000 });
+  const store = memoryStore();
+  await using cluster = await withFailingShipper(store);
+  await cluster.run(3_000);
+  const random = seededRandom(1);
+  const texts = Array.from({ length: 400 }, (_, at) =>
+    String(at).padEnd(at % 100 < 60 ? random.below(20) : random.below(600)),
+  );
+  const node = cluster.node('b');
+  await cluster.drive(node.replicate(1, 'put', Buffer.from('first')));
+  await cluster.drive(
+    Promise.all(texts.map((each) => node.replicate(1, 'put', Buffer.from(each)))),
+  );
+  await cluster.run(5_000);
+  assert.deepEqual(await textsAt(store), ['first', ...texts]);
+  assert.ok(!cluster.seat('a').observed.some(({ name }) => name === 'backup-gap'));
+});
+
+test('once replicas are found to differ, the base is copied from the majority', async () => {
+  const store = fickleStore();
+  store.isAway = true;
+  await using cluster = await counterCluster({ settings: settingsFor(store) }, (machine) => ({
+    ...machine,
+    stateDigest: () => Buffer.from([...machine.counts.values()].join()),
+  }));
+  await cluster.makeLeader('a', 0);
+  await cluster.countAll('b');
+  await cluster.run(10_000);
+  for (const key of keys) cluster.machine('a', 1).counts.set(key, 9);
+  store.isAway = false;
+  await cluster.run(10_000);
+  assert.ok((await countsAt(store, dateOf(cluster))).includes(9));
+  assert.equal((await cluster.drive(cluster.node('b').verify(1))).outcome, 'different');
+  await cluster.run(10_000);
+  assert.deepEqual(new Set(await countsAt(store, dateOf(cluster))), new Set([1]));
+});
