@@ -148,7 +148,7 @@ export const premiseBugs: readonly SeededBug[] = [
     ...foundBy('test/node/snapshots/snapshot-trouble.test.ts'),
     places: [
       { function: 'removeSnapshot', beside: 'isSnapshotNeeded', change: { condition: 'always' } },
-      { function: 'receiveAll', change: { only: 'left', of: '||' } },
+      { function: 'receiveAll', beside: 'isAlreadyReceived', change: { only: 'left', of: '||' } },
     ],
   },
   {
