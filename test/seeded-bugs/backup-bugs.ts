@@ -59,7 +59,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A shipper writes without a look at what its place has.',
     profile: 'calm',
     model: 'backup-places',
-    seed: 2,
+    seed: 1,
     places: [{ function: 'checkDestination', change: { returns: 'undefined' } }],
   },
   {
@@ -83,7 +83,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A node tells the age that the shipper tells, whatever its own place has.',
     profile: 'calm',
     model: 'backup-places',
-    seed: 15,
+    seed: 16,
     places: [
       { function: 'checkMark', beside: 'checkDestination', change: { returns: 'undefined' } },
     ],
