@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
-import { readdir, readFile, rm, truncate, writeFile } from 'node:fs/promises';
+import { readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { isKommanderError } from '../../src/base/errors.ts';
@@ -190,9 +190,10 @@ test('an oldest file of which nothing is left is damage: it may have held a vote
   const wal = segmentWal({ path, segmentBytes: 65_536 });
   await wal.open();
   const vote = { term: 7, votedFor: 2, commitIndex: 0 };
-  await wal.write(batchOf({ partitionId: 2, hardState: vote }, true));
+  // The entry keeps the cleaner from copying the vote to the second file.
+  const voted = { partitionId: 2, hardState: vote, entries: entriesFrom(1, 1, 1) };
+  await wal.write(batchOf(voted, true));
   const confState = membersOf([1, 2, 3]);
-  // It ends with the first batch in the second file, before the vote is copied there.
   for (let index = 1; !(await hasRecords(join(path, segmentName(2)))); index += 5) {
     const base = { index: index - 1, term: 1, confState, data: undefined };
     const entries = entriesFrom(index, 1, 5);
@@ -223,12 +224,14 @@ test('a torn end is no damage (slow)', async (t) => {
   const path = temporaryDirectory(t);
   const wal = segmentWal({ path, segmentBytes: 65_536 });
   await wal.open();
-  for (let index = 1; index <= 50; index += 5)
+  for (let index = 1; index <= 45; index += 5)
     await wal.write(batchOf({ entries: entriesFrom(index, 1, 5) }, true));
-  // Not closed: its files as they are when the process dies.
-  const [name = ''] = await segmentsOf(path);
-  const bytes = await readFile(join(path, name));
-  await truncate(join(path, name), bytes.indexOf('entry 48 '));
+  const file = join(path, segmentName(1));
+  const before = await readFile(file);
+  await wal.write(batchOf({ entries: entriesFrom(46, 1, 5) }, true));
+  // Not closed: the power fails when only the first bytes of that batch are on the disk.
+  const bytes = await readFile(file);
+  await writeFile(file, bytes.fill(0, bytes.findIndex((byte, at) => byte !== before[at]) + 24));
   const { damages, partitions } = await survey(path);
   assert.deepEqual([damages, partitions[0]?.lastIndex], [[], 45]);
 });
