@@ -30,7 +30,7 @@ export function serviceOf(
     state.set(key, serial);
     onEffect(serial);
   });
-  return defineMachine({
+  const service = defineMachine({
     name,
     initial: (): State => new Map(),
     keyed: true,
@@ -38,16 +38,18 @@ export function serviceOf(
     commands: {
       write,
       timer: command(byKey, (_: State, call: Call, context: CommandContext) => {
-        context.setTimer(`${call.serial}`, { afterMs: 1_000 }, write, call);
+        context.setTimer(`${call.serial}`, { afterMs: 1_000 }, targetOf(), call);
       }),
       message: command(byKey, (_: State, call: Call, context: CommandContext) => {
-        context.send(write, { ...call, key: `to ${call.key}` });
+        context.send(targetOf(), { ...call, key: `to ${call.key}` });
       }),
       event: command(byKey, (_: State, call: Call, context: CommandContext) => {
         context.emit('happened', call);
       }),
     },
   });
+  const targetOf = (): typeof write => service.commands.write;
+  return service;
 }
 
 export function encodeRawCall({ serial, costMs }: Call, bytes: number): Uint8Array {

@@ -53,8 +53,8 @@ export async function runWorkload(
       await cluster.drive(warmUp(run, plain, callerOf(run, plain, sharedClient)));
     }
     await cluster.time.run(500);
+    // Maintenance may be refused. Only what it does to the calls is compared.
     for (const incident of workload.incidents ?? [])
-      // Maintenance may be refused. Only what it does to the calls is compared.
       for (const id of incident.on)
         cluster.loops[id].setTimer(incident.atMs, () =>
           carryOut(run, id, incident).catch(() => {}),
@@ -65,6 +65,9 @@ export async function runWorkload(
     }));
     const results = await cluster.drive(Promise.all(offering));
     await cluster.time.run(1_000);
+    // Such calls would fail alike on both releases, and their source would compare nothing.
+    for (const { error } of results.flatMap(({ outcomes }) => outcomes))
+      if (error?.code === 'COMMAND_FAILED') throw error;
     checkAnswers(
       run,
       results.flatMap(({ source, outcomes }) => (source.action ? [] : outcomes)),
