@@ -77,6 +77,20 @@ test('priority 0 stands in at once, and a later transfer to it holds', async () 
   assert.deepEqual(leaders, ['c', 'b', 'c']);
 });
 
+test('priority 0 hands over as promptly after many elections of its own as after the first', async () => {
+  await using cluster = await clusterWith('330');
+  for (let round = 0; round < 5; round++) {
+    await cluster.makeLeader('a');
+    await appendOnlyTo(cluster, ['c']);
+    cluster.isolate(['a']);
+    await cluster.run(8_000);
+    assert.equal(cluster.node('c').leaderOf(1), 'b', `round ${round}`);
+    cluster.network.dropWhen(() => false);
+    cluster.network.heal();
+    await cluster.run(2_000);
+  }
+});
+
 test('priority 0 does not wait for a former leader that is heard but deaf', async () => {
   await using cluster = await clusterWith('330');
   await appendOnlyTo(cluster, ['c']);

@@ -39,6 +39,8 @@ export const lastResortTopic: Topic<Notice, void, Replicas> = {
 export function noteOwnElection(replicas: Replicas, partition: Partition): void {
   const { currentTerm: term, log } = partition.raft;
   if (!isLeading(replicas, partition) || term === partition.leadership.transferredTerm) return;
+  // Only a leadership that comes back by a transfer needs a pause before the next offer.
+  partition.leadership.returnCount = partition.leadership.returnTick = 0;
   const resort = { term, dueTick: 0, offerCount: 0, isUrgent: true, index: log.commitIndex };
   replicas.lastResorts.set(partition, resort);
 }
