@@ -2,7 +2,7 @@
 // commands and queries go to a node here, in batches with all other calls.
 
 import { isKommanderError, KommanderError } from '../base/errors.ts';
-import { newContext, waitedMsOf } from '../recipes/calls/context.ts';
+import { isFollowUp, newContext, waitedMsOf } from '../recipes/calls/context.ts';
 import { longPollingLink, type RemoteLink } from '../recipes/calls/long-polls.ts';
 import { jsonTextOf, type OperationCall } from '../recipes/operation.ts';
 import { type SharedRecipes, sharedRecipes } from '../recipes/shared.ts';
@@ -82,7 +82,8 @@ function linkOf(writer: Writer, ownerId: string): RemoteLink {
       const { idempotencyKey } = options;
       const [waitedMs, elapsedMs] = [Math.ceil(waitedMsOf(webClock, options)), stopwatch()];
       const keyAgeMs = (): number => waitedMs + elapsedMs();
-      return await whenAdmitted(writer, 'recipes', { ...options, keyAgeMs }, (limits) =>
+      const lane = isFollowUp(call) ? 'followUps' : 'recipes';
+      return await whenAdmitted(writer, lane, { ...options, keyAgeMs }, (limits) =>
         idempotencyKey === undefined
           ? inSession(writer, (key, sequence) => write({ idempotencyKey: key, sequence }, limits))
           : write({ idempotencyKey }, limits),

@@ -6,10 +6,10 @@ import { MalformedBytesError } from '../base/bytes.ts';
 import { machineField } from '../cluster/partition-map.ts';
 import { isWrite, sessionEntryIn, visitCommands } from '../node/shared/formats/session-entries.ts';
 import { machinePart } from '../node/shared/formats/snapshot-descriptor.ts';
+import { messagesType } from '../ports/service-steps.ts';
 import type { Entry } from '../raft/types.ts';
 import { sectionsMagic } from '../services/memory/sections.ts';
 import { callType, decodeCall } from '../services/service/formats.ts';
-import { messagesType } from '../services/service/message-formats.ts';
 import { bytesIn, type RestoreSource, type SourceCopy } from './backup/source.ts';
 import { workflowsName } from './recovery/runs.ts';
 

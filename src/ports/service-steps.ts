@@ -149,6 +149,9 @@ export function statementLimitIn(step: LeaderStep): number | undefined {
 /** The type of the entry. Earlier releases stop at it. */
 export const serviceStepType = '_service';
 
+/** The type of the entries that carry messages between partitions, or delete delivered ones. */
+export const messagesType = 'kommander.messages';
+
 export const serviceStepCodec: Codec<LeaderStep> = versioned(
   1,
   variant<LeaderStep>({

@@ -86,10 +86,16 @@ export async function checkSpike(
 
   const successes = writes.filter(({ error, toMs }) => !error && toMs > beginMs && toMs <= endMs);
   const goodput = (successes.length * load.costMs) / (endMs - beginMs);
-  assert.ok(goodput >= 0.9, `the callers got ${goodput} of the capacity`);
+  // The time of a state machine is measured directly, but that of disks and links is estimated.
+  const isEstimated = load.kind === 'disk' || load.roundTripMs !== undefined;
+  const [goodputMin, unknownShareMax] = isEstimated ? [0.8, 0.05] : [0.9, 0.01];
+  assert.ok(goodput >= goodputMin, `the callers got ${goodput} of the capacity`);
   const errors = writes.flatMap(({ error }) => error ?? []);
   const unknownCount = errors.filter((error) => error.mayHaveCommitted).length;
-  assert.ok(unknownCount <= writes.length / 100, `${unknownCount} outcomes are unknown`);
+  assert.ok(
+    unknownCount <= unknownShareMax * writes.length,
+    `${unknownCount} outcomes are unknown`,
+  );
   for (const { code, message } of new Set(errors.filter((error) => !error.mayHaveCommitted)))
     assert.match(`${code}: ${message}`, /^QUEUE_FULL: .*overloaded/);
   assert.equal(lease.signal.aborted, false, 'the lock is held');

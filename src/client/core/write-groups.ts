@@ -61,6 +61,8 @@ interface Joining<Range, Call> {
   /** The call's size, counted against `groupCharsMax`. */
   readonly charCount: number;
   readonly limits: Limits;
+  /** A group of the library's own commands passes an overload only if it has no others. */
+  readonly isFollowUp?: boolean | undefined;
 }
 
 interface Group<Range, Call, Result> {
@@ -68,6 +70,7 @@ interface Group<Range, Call, Result> {
   /** The limits of the first call. The other calls have the same signal and token. */
   readonly limits: Limits;
   readonly token: string | undefined;
+  readonly isFollowUp: boolean | undefined;
   chars: number;
   readonly calls: Call[];
   /** One for each call. */
@@ -95,6 +98,7 @@ export function joinGroup<Range extends Gathering, Call, Result>(
   const fitsCurrentGroup =
     currentGroup !== undefined &&
     currentGroup.token === token &&
+    currentGroup.isFollowUp === joining.isFollowUp &&
     currentGroup.limits.signal === limits.signal &&
     Math.abs(currentGroup.limits.timeoutMs - limits.timeoutMs) <= spreadMsMax &&
     currentGroup.calls.length < batchLimits.operationsMax &&
@@ -153,9 +157,17 @@ function otherCopyHasRun(cause: KommanderError): KommanderError {
 function openGroup<Range extends Gathering, Call, Result>(
   kind: GroupKind<Range, Call, Result>,
   writer: Writer & { readonly token: string | undefined },
-  { range, call, limits }: Joining<Range, Call>,
+  { range, call, limits, isFollowUp }: Joining<Range, Call>,
 ): Group<Range, Call, Result> {
-  const group = { range, limits, token: writer.token, chars: 0, calls: [], resolvers: [] };
+  const group = {
+    range,
+    limits,
+    token: writer.token,
+    isFollowUp,
+    chars: 0,
+    calls: [],
+    resolvers: [],
+  };
   range.openGroup = group;
   const [server] = rankedFor(writer.servers, kind.leaderOf(writer, range, call));
   beforeBatch(must(server, 'a client has a server'), () => {

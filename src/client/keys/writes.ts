@@ -24,10 +24,15 @@ export function writeOnce(
   if (ttlMs !== undefined && lease !== undefined)
     throw invalidOption('lease', 'cannot be given together with ttlMs');
   const write = new Write(key, body, options);
-  return whenAdmitted(writer, 'keys', options, (limits) =>
-    idempotencyKey === undefined
-      ? writeInGroup(writer, write, limits)
-      : callServers(writer, requestOf(write, idempotencyKey, undefined), limits),
+  return whenAdmitted(
+    writer,
+    'keys',
+    options,
+    (limits) =>
+      idempotencyKey === undefined
+        ? writeInGroup(writer, write, limits)
+        : callServers(writer, requestOf(write, idempotencyKey, undefined), limits),
+    () => writer.servers.keyLeaders?.rangeOf(key),
   );
 }
 

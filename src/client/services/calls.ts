@@ -38,6 +38,8 @@ export interface ServiceCall {
   readonly input: string;
   /** The hash of its key, if that can be guessed. */
   readonly hash: number | undefined;
+  /** It is a command of the library's own, which carries on accepted work. */
+  readonly isFollowUp?: boolean;
 }
 
 /**

@@ -40,7 +40,13 @@ export function withGroups(plain: Remote): Remote {
       remote.names.get(call.name)?.isQuery === false;
     const range = mayJoin ? ranges.rangeAt(call.hash) : undefined;
     if (range === undefined) return callAlone(remote, call, {}, limits);
-    return joinGroup(commands, remote.writer, { range, call, charCount, limits });
+    return joinGroup(commands, remote.writer, {
+      range,
+      call,
+      charCount,
+      limits,
+      isFollowUp: call.isFollowUp,
+    });
   }
   const remote: Remote = { ...plain, ranges, callInGroup };
   return remote;

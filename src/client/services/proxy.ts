@@ -111,9 +111,9 @@ async function call(
   rawInput: unknown,
   options: Options | undefined,
 ): Promise<unknown> {
-  // Private: the renewal of a lease has a lane of its own, and joins no group.
-  const isUrgent = (options as { _isUrgent?: true } | undefined)?._isUrgent;
-  if (options !== undefined && !isUrgent) checkOptions(options, optionRules);
+  // Private: the library's own commands have lanes of their own.
+  const ownLane = (options as { _lane?: 'leases' | 'followUps' } | undefined)?._lane;
+  if (options !== undefined && ownLane === undefined) checkOptions(options, optionRules);
   const { idempotencyKey, sequence, consistency, maxStalenessMs } = options ?? {};
   const waitForMessages = options?.waitForMessages || undefined;
   if (sequence !== undefined && idempotencyKey === undefined)
@@ -126,22 +126,25 @@ async function call(
   const packed = {
     name,
     input,
+    isFollowUp: ownLane !== undefined,
     hash: remote.ranges?.hashOf(rawInput, remote.names.get(name)?.keyPath),
   };
   const callOptions = { idempotencyKey, sequence, consistency, maxStalenessMs, waitForMessages };
   const isPlain =
-    (idempotencyKey ?? consistency ?? maxStalenessMs ?? waitForMessages ?? isUrgent) === undefined;
+    (idempotencyKey ?? consistency ?? maxStalenessMs ?? waitForMessages) === undefined &&
+    ownLane !== 'leases';
   // A new name is first sent as a query. Those that a client begins with keep their order.
   const lane =
     isKnownCommand || remote.names.size === 0 ? (`/${remote.service}` as const) : 'reads';
   const finalResult = await whenAdmitted(
     remote.writer,
-    isUrgent ? 'leases' : lane,
+    ownLane ?? lane,
     options ?? {},
     (limits) =>
       remote.callInGroup && isPlain
         ? remote.callInGroup(packed, limits)
         : callAlone(remote, packed, callOptions, limits),
+    () => remote.ranges?.rangeAt(packed.hash),
   );
   if (!isKnownCommand && isCommand()) passGuards(name);
   if (finalResult.error !== undefined) throw finalResult.error;

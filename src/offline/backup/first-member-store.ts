@@ -51,6 +51,7 @@ import {
 } from '../../node/shared/formats/snapshot-descriptor.ts';
 import { isSystemType, systemTypes } from '../../node/shared/formats/system-types.ts';
 import type { FirstMembers } from '../../node/shared/options.ts';
+import { messagesType } from '../../ports/service-steps.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { type PartitionWrite, partitionWrite, type Wal } from '../../ports/wal.ts';
 import {
@@ -61,7 +62,7 @@ import {
   type LogIndex,
   proposedEntry,
 } from '../../raft/types.ts';
-import { encodeMessageStep, messagesType } from '../../services/service/message-formats.ts';
+import { encodeMessageStep } from '../../services/service/message-formats.ts';
 import { drawNonce } from '../../time/seed.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { notingRuns } from '../service-signs.ts';

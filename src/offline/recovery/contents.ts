@@ -44,6 +44,7 @@ import {
 } from '../../node/shared/formats/snapshot-descriptor.ts';
 import { isSystemType, systemTypes } from '../../node/shared/formats/system-types.ts';
 import type { Timestamp } from '../../ports/clock.ts';
+import { messagesType } from '../../ports/service-steps.ts';
 import type { SnapshotStore } from '../../ports/snapshot-store.ts';
 import type { StoreItem } from '../../ports/store-items.ts';
 import type { PartitionId } from '../../ports/wal.ts';
@@ -55,7 +56,6 @@ import {
   payloadBytesOf,
   proposedEntry,
 } from '../../raft/types.ts';
-import { messagesType } from '../../services/service/message-formats.ts';
 import type { NewLog } from './layout.ts';
 import type { Position } from './replicas.ts';
 import type { Prefix } from './stages.ts';

@@ -3,13 +3,10 @@
 
 import { decodePayload, payloadType } from '../../node/shared/formats/payload.ts';
 import { hasPayload } from '../../node/shared/formats/session-entries.ts';
+import { messagesType } from '../../ports/service-steps.ts';
 import type { Entry } from '../../raft/types.ts';
 import { decodeValue } from '../../services/service/formats.ts';
-import {
-  decodeMessageStep,
-  type MessageStep,
-  messagesType,
-} from '../../services/service/message-formats.ts';
+import { decodeMessageStep, type MessageStep } from '../../services/service/message-formats.ts';
 import { type Contents, logItems } from './contents.ts';
 import type { NewLog } from './layout.ts';
 

@@ -13,9 +13,14 @@ import {
   type TypedMachine,
   type TypedPartition,
 } from '../../index.ts';
-import { type Context, type Link, type RecipeWriteOptions, waitedMsOf } from '../calls/context.ts';
+import {
+  type Context,
+  isFollowUp,
+  type Link,
+  type RecipeWriteOptions,
+  waitedMsOf,
+} from '../calls/context.ts';
 import { falseIfQueryUnknown } from '../calls/version-check.ts';
-import { renew } from '../leases/table.ts';
 import { jsonTextOf, type OperationCall, type Version } from '../operation.ts';
 import type { State } from '../state.ts';
 import { idle, type Queries, versionOf } from './machine.ts';
@@ -27,7 +32,6 @@ export interface NodeLink extends Link {
 
 export type NodeContext = Context & NodeLink;
 
-/** A lease must not be lost because other writes overload the partition. */
 const urgent = { _isUrgent: true };
 
 /** Every node has this private method. */
@@ -46,7 +50,7 @@ export function linkOf(
   let knownVersion = 1;
   const neededBy = (call: OperationCall): number => Math.max(versionMin, versionOf(call));
   const replicate: Link['write'] = (call, options) =>
-    partition.replicate(call, { ...options, ...(call.kind === renew.kind && urgent), retry: true });
+    partition.replicate(call, { ...options, ...(isFollowUp(call) && urgent), retry: true });
 
   /**
    * An idempotency key may expire while its call waits, so this tells the node when the call began,

@@ -19,8 +19,6 @@ import { jsonIn } from '../data/json-codec.ts';
 import { isKey } from './formats.ts';
 import { isListOf } from './journal-watermarks.ts';
 
-export const messagesType = 'kommander.messages';
-
 /** Failed messages are kept like the failed events of a consumer with this name. */
 export const failedName = '_messages';
 

@@ -23,12 +23,16 @@ import { commandsIn } from '../../offline/backup/commands.ts';
 import { keptAlive } from '../../offline/backup/open-backup.ts';
 import type { SourceCopy } from '../../offline/backup/source.ts';
 import { removePath } from '../../ports/file-system.ts';
-import { type ServiceStep, serviceStepCodec, serviceStepType } from '../../ports/service-steps.ts';
+import {
+  messagesType,
+  type ServiceStep,
+  serviceStepCodec,
+  serviceStepType,
+} from '../../ports/service-steps.ts';
 import type { CommittedEntry, SnapshotBytes, StateMachine } from '../../ports/state-machine.ts';
 import { commandOf, isConsumerStep } from '../../services/service/calls.ts';
 import { isRowChange } from '../../services/service/corrections.ts';
 import { inputAt } from '../../services/service/formats.ts';
-import { messagesType } from '../../services/service/message-formats.ts';
 import { aliasMin, type Versions } from '../../services/service/versions.ts';
 import { timestampWallMs } from '../../time/timestamp.ts';
 import {

@@ -2,16 +2,13 @@
 // into those of the new version.
 
 import { messageOf } from '../../base/thrown.ts';
+import { messagesType } from '../../ports/service-steps.ts';
 import type { CommittedEntry } from '../../ports/state-machine.ts';
 import type { Call } from '../../services/call.ts';
 import { parsed } from '../../services/commands/schema.ts';
 import { isConsumerStep, keyOf, sameSchemaSince } from '../../services/service/calls.ts';
 import { callType, decodeCall, encodeCall, inputAt } from '../../services/service/formats.ts';
-import {
-  decodeMessageStep,
-  encodeMessageStep,
-  messagesType,
-} from '../../services/service/message-formats.ts';
+import { decodeMessageStep, encodeMessageStep } from '../../services/service/message-formats.ts';
 import { parseMessage, runParsing } from '../../services/service/messages/receiver-input.ts';
 import { isMeantFor, type Versions } from '../../services/service/versions.ts';
 import type { Applied } from './recorded-outcomes.ts';

@@ -32,6 +32,9 @@ import { publishedOf } from './views.ts';
 import { answer, onTimerDue, reply } from './waits.ts';
 import { check, late, renew, review, save, take } from './worker-commands.ts';
 
+/** These carry on runs that were accepted, so an overload by other commands must not stop them. */
+export const workerCommands = ['take', 'save', 'late', 'renew', 'review', 'relist'] as const;
+
 type Handler<Input, Result> = (state: State, input: Input, context: Context) => Result;
 
 /**
@@ -71,10 +74,7 @@ function commandsOf(version: number) {
   }
 
   const ofVersion4 = { relist: command(inputs.relist, inShard(relist)) };
-  const renewal = command({ ...inputs.renew, frees: true }, inShard(renew));
-  // A lease must not be lost because other commands overload the partition.
-  Object.assign(renewal, { _isUrgent: true });
-  return {
+  const commands = {
     ...((version > 3 ? ofVersion4 : {}) as typeof ofVersion4),
     start: command(inputs.start, withValues(start)),
     signal: command(inputs.signal, withRun(signal)),
@@ -88,7 +88,7 @@ function commandsOf(version: number) {
     take: command(inputs.take, withValues(take)),
     save: command(versionInputs.save, withValues(save)),
     late: command(inputs.late, inShard(late)),
-    renew: renewal,
+    renew: command({ ...inputs.renew, frees: true }, inShard(renew)),
     review: command(inputs.review, inShard(review)),
     check: command({ key: (shard: string) => shard }, inShard(check)),
     sweep: command({ key: (shard: string) => shard }, inShard(sweep)),
@@ -104,6 +104,9 @@ function commandsOf(version: number) {
     recovered: command({ key: ({ key }: Recovered) => key }, inShard(recovered)),
     confirmPlace: command({ key: byRun }, inShard(confirmPlace)),
   };
+  for (const name of workerCommands)
+    if (name in commands) Object.assign(commands[name], { _isUrgent: true });
+  return commands;
 }
 
 /** The versions from 2 on have the same state, and differ only in their commands. */

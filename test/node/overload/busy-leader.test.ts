@@ -1,38 +1,104 @@
-// Callers on the leader's thread can make every turn of its event loop long. That is no reason for
-// an election while the turns grow gradually and stay below the election timeout.
+// An application can make every turn of its node's event loop long. That is no reason for an
+// election while the turns grow gradually and stay below the election timeout. A leader hands over
+// if a quorum is much quicker, unless leading is itself the load.
 // Slow: minutes of a cluster in virtual time.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../../src/base/assert.ts';
+import type { KommanderNode } from '../../../src/index.ts';
 import { type LoadedCluster, loadedCluster } from '../../support/loaded-cluster.ts';
+import { OfferedLoad } from '../../support/offered-load.ts';
+import { type Id, nodeIds } from '../../support/timed-cluster.ts';
 
 const termsOf = (cluster: LoadedCluster): Promise<number[]> =>
   cluster.drive(cluster.on('b', async (node) => node.status().partitions.map(({ term }) => term)));
 
-/** Lets the turns of node a grow to `turnMs`, as when callers fall behind their schedule. */
-async function keepBusy(cluster: LoadedCluster, turnMs: number, isWriting: boolean): Promise<void> {
-  const { loop, write } = must(cluster.sites[0], 'there are callers');
-  const writes: Promise<unknown>[] = [];
-  let ms = 10;
-  for (let turn = 0; turn < 50; turn++) {
-    await loop.run(async () => {
-      if (isWriting) writes.push(write(turn).catch(() => {}));
-      loop.spend(ms);
-    });
-    ms = Math.min(1.25 * ms, turnMs);
-  }
-  await Promise.all(writes);
+const leadersOf = (cluster: LoadedCluster): Promise<unknown[]> =>
+  cluster.drive(
+    cluster.on('c', async (node) => [
+      ...new Set(node.status().partitions.map(({ partitionId }) => node.leaderOf(partitionId))),
+    ]),
+  );
+
+/** Lets the turns of a node grow to `turnMs`, as when callers fall behind their schedule. */
+async function keepBusy(
+  cluster: LoadedCluster,
+  id: Id,
+  { turnMs, seconds }: { readonly turnMs: number; readonly seconds: number },
+  isBusy: (node: KommanderNode) => boolean = () => true,
+): Promise<void> {
+  const loop = cluster.loops[id];
+  const endMs = loop.monotonicMs() + 1_000 * seconds;
+  let ms = 0;
+  const turn = async (node: KommanderNode): Promise<void> => {
+    ms = isBusy(node) ? Math.min(Math.max(10, 1.25 * ms), turnMs) : 0;
+    if (ms > 0) loop.spend(ms);
+    else await loop.wait(100);
+  };
+  while (loop.monotonicMs() < endMs) await cluster.on(id, turn);
 }
 
 for (const turnMs of [120, 300, 600, 850])
   for (const isWriting of [false, true])
-    test(`a leader whose turns take ${turnMs} ms keeps all partitions, ${isWriting ? 'with' : 'without'} writes`, async (t) => {
+    test(`a leader whose turns take ${turnMs} ms keeps all partitions if a quorum is not much quicker, ${isWriting ? 'with' : 'without'} writes`, async (t) => {
       const cluster = await loadedCluster(t, { kind: 'command', at: 'a', costMs: 0.01 });
+      const { write } = must(cluster.sites[0], 'there are callers');
       const before = await termsOf(cluster);
-      await cluster.drive(keepBusy(cluster, turnMs, isWriting));
+      const writing = (): boolean => {
+        if (isWriting) void write(0).catch(() => {});
+        return true;
+      };
+      const peerMs = Math.min(turnMs, 400);
+      await cluster.drive(
+        Promise.all([
+          keepBusy(cluster, 'a', { turnMs, seconds: 25 }, writing),
+          keepBusy(cluster, 'b', { turnMs: peerMs, seconds: 27 }),
+        ]),
+      );
       assert.deepEqual(await termsOf(cluster), before);
     });
+
+for (const turnMs of [300, 850])
+  test(`a leader whose turns take ${turnMs} ms gives way to idle peers, and explain names the event loop`, async (t) => {
+    const options = { balance: true };
+    const cluster = await loadedCluster(t, { kind: 'command', at: 'b', costMs: 0.01, options });
+    const busy = keepBusy(cluster, 'a', { turnMs, seconds: 90 });
+    await cluster.time.run(25_000);
+    assert.ok(!(await leadersOf(cluster)).includes('a'));
+    await new OfferedLoad(cluster).keep({ times: 0.000_1, seconds: 20 });
+    const { findings } = await cluster.drive(cluster.on('b', (node) => node.explain()));
+    assert.deepEqual(
+      findings.flatMap(({ cause, nodeId }) =>
+        /disk|loop/.test(cause) ? `${nodeId} ${cause}` : [],
+      ),
+      ['a event-loop-blocked'],
+    );
+    const terms = await termsOf(cluster);
+    await cluster.drive(busy);
+    assert.ok(!(await leadersOf(cluster)).includes('a'));
+    assert.ok((await termsOf(cluster)).every((term, at) => term <= (terms[at] ?? 0) + 1));
+  });
+
+test('the leadership does not go round if leading is the load', async (t) => {
+  const cluster = await loadedCluster(t, { kind: 'command', at: 'a', costMs: 0.01 });
+  const before = await termsOf(cluster);
+  const leads = (node: KommanderNode): boolean => node.isLeader(cluster.hotId);
+  const turns = { turnMs: 300, seconds: 120 };
+  await cluster.drive(Promise.all(nodeIds.map((id) => keepBusy(cluster, id, turns, leads))));
+  assert.deepEqual(
+    await termsOf(cluster),
+    before.map((term) => term + 1),
+  );
+});
+
+test('a later job on the new leader makes it give way too', async (t) => {
+  const cluster = await loadedCluster(t, { kind: 'command', at: 'a', costMs: 0.01 });
+  await cluster.drive(keepBusy(cluster, 'a', { turnMs: 300, seconds: 20 }));
+  const [successor] = (await leadersOf(cluster)) as [Id];
+  await cluster.drive(keepBusy(cluster, successor, { turnMs: 300, seconds: 20 }));
+  assert.ok(successor !== 'a' && !(await leadersOf(cluster)).includes(successor));
+});
 
 test('a leader whose turns suddenly take a fifth of the timeout keeps all partitions', async (t) => {
   const cluster = await loadedCluster(t, { kind: 'command', at: 'a', costMs: 0.01 });
@@ -69,7 +135,7 @@ test('a busy node that is then blocked reads the waiting answers before it times
 test('a leader whose turns take longer than the election timeout is replaced', async (t) => {
   const cluster = await loadedCluster(t, { kind: 'command', at: 'a', costMs: 0.01 });
   const before = await termsOf(cluster);
-  await cluster.drive(keepBusy(cluster, 3_000, false));
+  await cluster.drive(keepBusy(cluster, 'a', { turnMs: 3_000, seconds: 60 }));
   const after = await termsOf(cluster);
   assert.deepEqual(
     after.map((term, at) => term > (before[at] ?? Infinity)),

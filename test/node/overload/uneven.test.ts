@@ -40,6 +40,35 @@ for (const [at, times] of [
     assert.equal(await cluster.drive(cluster.on('b', async (node) => node.leaderOf(1))), 'a');
   });
 
+test('many equally hot partitions share the disk', async (t) => {
+  const load = { kind: 'disk', at: 'b', costMs: 5, partitions: 16 } as const;
+  await checkSpike(await loadedCluster(t, load), { times: 3, seconds: 20 });
+});
+
+test('beside a node that holds nothing back, an upgraded one gets more than a quarter', async (t) => {
+  const load = { kind: 'command', at: 'all', earlier: 'c', costMs: 10, timeoutMs: 3_000 } as const;
+  const cluster = await loadedCluster(t, load);
+  const [, upgraded, earlier] = cluster.sites;
+  assert.ok(upgraded && earlier);
+  let restCount = 900;
+  const keepWriting = async (): Promise<void> => {
+    while (restCount-- > 0) await earlier.write(0, { _isUrgent: true });
+  };
+  const bulk = earlier.loop.run(() => Promise.all(Array.from({ length: 90 }, keepWriting)));
+  const writes: Promise<unknown>[] = [];
+  for (let step = 0; step < 120; step++) {
+    writes.push(
+      upgraded.loop.run(() => Promise.allSettled([1, 2, 3, 4].map(() => upgraded.write(0)))),
+    );
+    await cluster.time.run(100);
+  }
+  await cluster.drive(bulk);
+  const outcomes = (
+    await cluster.drive(Promise.all(writes))
+  ).flat() as PromiseSettledResult<unknown>[];
+  assert.equal(outcomes.filter(({ status }) => status === 'rejected').length, 0);
+});
+
 test('a spike whose first writes all time out is brought under control', async (t) => {
   const load = { kind: 'disk', at: 'b', costMs: 10, roundTripMs: 100, timeoutMs: 3_000 } as const;
   const offered = new OfferedLoad(await loadedCluster(t, load));

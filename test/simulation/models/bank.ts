@@ -11,7 +11,11 @@ import { machinePart } from '../../../src/node/shared/formats/snapshot-descripto
 import { commandsIn } from '../../../src/offline/backup/commands.ts';
 import { singleSource } from '../../../src/offline/backup/single-source.ts';
 import { checkedContents, type RestoreSource } from '../../../src/offline/backup/source.ts';
-import { serviceStepCodec, serviceStepType } from '../../../src/ports/service-steps.ts';
+import {
+  messagesType,
+  serviceStepCodec,
+  serviceStepType,
+} from '../../../src/ports/service-steps.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import type { CallAnswer } from '../../../src/services/instance.ts';
 import { hashRange } from '../../../src/services/service/deliveries.ts';
@@ -19,7 +23,6 @@ import { encodeRequest } from '../../../src/services/service/formats.ts';
 import {
   encodeMessageStep,
   type MessageStep,
-  messagesType,
 } from '../../../src/services/service/message-formats.ts';
 import { type OutboxPage, outboxCall } from '../../../src/services/service/messages/outbox.ts';
 import { dataCodec } from '../../../src/services/table/data-codec.ts';

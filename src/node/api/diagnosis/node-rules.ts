@@ -102,7 +102,10 @@ function loopFinding({ nodeId, blocked, electionMs }: NodeReport): Finding | und
     cause: 'event-loop-blocked',
     severity: 'warning',
     nodeId,
-    summary: `node ${nodeId} stood still for longer than its election timeout`,
+    summary:
+      blocked.forMs < electionMs
+        ? `the event loop of node ${nodeId} has been busy with long turns`
+        : `node ${nodeId} stood still for longer than its election timeout`,
     evidence: [
       `${durationText(blocked.agoMs)} ago its timer was ${durationText(blocked.forMs)} late; the election timeout is ${durationText(electionMs)}`,
     ],

@@ -79,6 +79,7 @@ class Group implements SentGroup {
         deadlineMs: this.#lastDeadlineMs,
         signal: this.#abortAttempts?.signal,
         trace: traceOfAll(calls),
+        isUrgent: first.write.isUrgent,
       },
     });
   }

@@ -4,6 +4,7 @@
 // node holds writes, it therefore compares its speed with that of the voters, and so does the
 // leader. With a much slower disk, a node leaves the writes to others at once. The time of a state
 // machine varies more, so a slower one is only allowed to fall behind, and `surveys.ts` decides.
+// `busy-loop.ts` compares the event loops.
 
 import { record, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';

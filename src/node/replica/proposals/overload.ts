@@ -8,10 +8,8 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { type Admission, newAdmission } from '../state/proposals.ts';
 import { proposalNotAccepted, queueFull } from './errors.ts';
+import { calmMs, shedIfStillFull } from './shedding.ts';
 import { commandMsOf, targetMsOf, windowOf } from './window.ts';
-
-/** An overload is over after this time without a refusal. */
-export const calmMs = 2_000;
 
 /** What may limit a partition. */
 export const overloadLimits = {
@@ -76,8 +74,10 @@ export function shedRefusal(
 export function fullRefusal(replicas: Replicas, partition: Partition): KommanderError {
   partition.proposals.admission ??= newAdmission();
   const { admission } = partition.proposals;
-  admission.fullAtMs = nowMs(replicas);
-  if (isAdvancing(replicas, partition)) return overloadRefusal(replicas, partition, admission);
+  if (isAdvancing(replicas, partition)) {
+    shedIfStillFull(admission, nowMs(replicas));
+    return overloadRefusal(replicas, partition, admission);
+  }
   const tick = replicas.node.tickCount;
   if (admission.refusal?.tick !== tick)
     admission.refusal = { tick, error: queueFull(replicas, partition) };
@@ -117,8 +117,9 @@ export function overloadRefusal(
 function limitOf(
   replicas: Replicas,
   partition: Partition,
-  { latencyMs }: Admission,
+  { window }: Admission,
 ): Overload['limitedBy'] {
+  const { latencyMs = 0 } = window.last ?? {};
   const applyMs = windowOf(replicas, partition) * commandMsOf(replicas, partition);
   const { ms, callCount } = partition.applyState.recentCalls;
   if (applyMs >= latencyMs / 3 || ms / callCount >= latencyMs / 4) return 'apply';

@@ -69,7 +69,23 @@ export function isLagging({ lag }: { readonly lag: Lag }): boolean {
   return lag.missedIndex !== undefined;
 }
 
+/** How late the ticks of this node are (`lag/busy-loop.ts`). */
+export interface LoopLag {
+  /** The recent average, and its fading maximum. */
+  delayMs: number;
+  peakMs: number;
+  /** Since when the average has been high; undefined while it is not. */
+  busySinceMs: number | undefined;
+  /** The earliest time of the next comparison; infinite while peers are being asked. */
+  dueMs: number;
+  /** When the node last gave way because of its loop. */
+  gaveWayAtMs: number | undefined;
+  /** Until when it does not give way, because leading has proved to be the load. */
+  staysUntilMs: number;
+}
+
 export interface NodeLag {
+  readonly loop: LoopLag;
   /** The tick of the next survey; infinite while peers are being asked. */
   dueTick: number;
   /** Gives the verdicts of the last survey, once its answers have come. */
@@ -90,6 +106,14 @@ export interface NodeLag {
 
 export function newNodeLag(): NodeLag {
   return {
+    loop: {
+      delayMs: 0,
+      peakMs: 0,
+      busySinceMs: undefined,
+      dueMs: -Infinity,
+      gaveWayAtMs: undefined,
+      staysUntilMs: -Infinity,
+    },
     dueTick: 0,
     applySurvey: undefined,
     hasPersistentLag: false,

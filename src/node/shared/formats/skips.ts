@@ -16,14 +16,10 @@ import {
   versioned,
   whole,
 } from '../../../base/codec.ts';
-import { serviceStepCodec, timersSkippedMax } from '../../../ports/service-steps.ts';
+import { messagesType, serviceStepCodec, timersSkippedMax } from '../../../ports/service-steps.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { type Entry, LogEntry, type LogIndex, type Term } from '../../../raft/types.ts';
-import {
-  decodeMessageStep,
-  encodeMessageStep,
-  messagesType,
-} from '../../../services/service/message-formats.ts';
+import { decodeMessageStep, encodeMessageStep } from '../../../services/service/message-formats.ts';
 import { type Gaps, originalIndex } from './gaps.ts';
 import { decodeMetadata, metaKeys } from './meta.ts';
 import {

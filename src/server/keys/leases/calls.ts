@@ -36,8 +36,9 @@ export async function releaseKeys(
   options: WaitOptions,
 ): Promise<number> {
   const data = encode(extendedCommandCodec, { kind: 'release', lease });
+  const urgent = { ...options, _isUrgent: true };
   for (let total = 0; ; ) {
-    const { result } = await node.replicate(partitionId, commandEntryType, data, options);
+    const { result } = await node.replicate(partitionId, commandEntryType, data, urgent);
     const { count, after } = result as RangeDeleteResult;
     total += count;
     if (after === undefined) return total;

@@ -67,7 +67,7 @@ async function write(
   command: LeaseCommand,
   { signal }: HttpContext,
 ): Promise<LeaseState | undefined> {
-  const options = { signal, _isUrgent: command.kind === 'renew' };
+  const options = { signal, _isUrgent: command.kind !== 'grant' };
   const { result } = await writeExtended(store, command.lease, command, options);
   return (result as LeaseResult).state;
 }

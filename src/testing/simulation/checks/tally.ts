@@ -5,7 +5,7 @@
 import { must } from '../../../base/assert.ts';
 import { block, decode, encode, list, record, whole } from '../../../base/codec.ts';
 import { type Hashes, hashEnd, hashOfKey } from '../../../cluster/hash-ranges.ts';
-import { serviceStepType } from '../../../ports/service-steps.ts';
+import { messagesType, serviceStepType } from '../../../ports/service-steps.ts';
 import type {
   CommittedEntry,
   SnapshotBytes,
@@ -13,7 +13,6 @@ import type {
   StateMachine,
 } from '../../../ports/state-machine.ts';
 import { isConsumerStep } from '../../../services/service/calls.ts';
-import { messagesType } from '../../../services/service/message-formats.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../snapshot-bytes.ts';
 import { contentOf } from '../records/applied-order.ts';
 import type { Counts, Tally } from '../records/ranges.ts';

@@ -16,6 +16,7 @@ import { doubled } from '../../../../base/backoff.ts';
 import { advance, uniformSpans, update } from '../../../../base/hash-spans.ts';
 import { messageOf } from '../../../../base/thrown.ts';
 import { hashEnd } from '../../../../cluster/hash-ranges.ts';
+import { messagesType } from '../../../../ports/service-steps.ts';
 import { Failure, outcomeCodec } from '../../../../services/commands/outcome.ts';
 import type { CallAnswer } from '../../../../services/instance.ts';
 import { hashRange } from '../../../../services/service/deliveries.ts';
@@ -26,7 +27,6 @@ import {
   encodeMessageStep,
   type LogHistory,
   messageLimits,
-  messagesType,
   type Relayed,
 } from '../../../../services/service/message-formats.ts';
 import { dataCodec } from '../../../../services/table/data-codec.ts';
@@ -236,7 +236,10 @@ async function write(
   const { replicas, peers, settings } = api;
   // A silent leader must not hold the messages up for long, and a slow one must get enough time.
   const timeoutMs = doubled(settings.electionMs, Math.min(recipient.failureCount, 4));
-  const checked = checkedWrite(replicas, messagesType, encodeMessageStep(batch), { timeoutMs });
+  const checked = checkedWrite(replicas, messagesType, encodeMessageStep(batch), {
+    timeoutMs,
+    _isUrgent: true,
+  });
   return await retry(peers, checked, retryWhenMisrouted, async () => {
     if (!isRelayCurrent(api, relay)) return undefined;
     const partition = partitionOf(replicas, recipient.partitionId);

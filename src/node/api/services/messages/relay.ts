@@ -18,11 +18,11 @@ import {
   plainHashes,
   spaceOfHash,
 } from '../../../../cluster/hash-ranges.ts';
+import { messagesType } from '../../../../ports/service-steps.ts';
 import { instanceOf } from '../../../../services/machine.ts';
 import {
   encodeMessageStep,
   messageLimits,
-  messagesType,
   type Relayed,
 } from '../../../../services/service/message-formats.ts';
 import type { OutboxPage, Receiver } from '../../../../services/service/messages/outbox.ts';
@@ -341,7 +341,7 @@ async function forget(api: Api, relay: Relay): Promise<void> {
       });
       const messages = delivered.slice(0, end === -1 ? undefined : end);
       const data = encodeMessageStep({ kind: 'forget', messages, service: relay.service });
-      const write = checkedWrite(replicas, messagesType, data, { forward: false });
+      const write = checkedWrite(replicas, messagesType, data, { forward: false, _isUrgent: true });
       await writeHere(replicas, partition, write, routedVersion(replicas, partition.id));
       delivered.splice(0, messages.length);
     } while (delivered.length >= messageLimits.countMax);

@@ -1,0 +1,121 @@
+// The library's own writes that renew, end or carry on accepted work are neither starved nor
+// dropped under overload, on whichever node they begin.
+// Slow: thousands of calls in virtual time.
+// Alone: it replaces the global timers.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { must } from '../../../src/base/assert.ts';
+import { openRecipes } from '../../../src/recipes/index.ts';
+import { defineWorkflow, openWorkflows, workflowMachine } from '../../../src/workflows/index.ts';
+import { Link } from '../../../src/workflows/link.ts';
+import { loadedCluster } from '../../support/loaded-cluster.ts';
+import { OfferedLoad } from '../../support/offered-load.ts';
+
+for (const at of ['a', 'b'] as const) {
+  test(`a job, a lock and a scheduled run end although the queue is full: ${at}`, async (t) => {
+    const options = { queuedEntriesMax: 64 };
+    const cluster = await loadedCluster(t, { kind: 'map', at: 'a', costMs: 20, options });
+    const loop = cluster.loops[at];
+    const recipes = await cluster.drive(
+      cluster.on(at, async (node) => openRecipes(node, { clock: loop })),
+    );
+    const run = <Result>(work: () => Promise<Result>) => cluster.drive(loop.run(work));
+    const queue = recipes.queue('jobs');
+    const job = await run(() => queue.push('work').then(() => queue.take()));
+    const lease = await run(() => recipes.lock('lock').acquire());
+    const flood = () =>
+      Promise.allSettled(Array.from({ length: 200 }, () => recipes.map('map').set('key', 1)));
+    const attempts: number[] = [];
+    const due = new Date(loop.wallMs() + 2_000);
+    const daily = `${due.getUTCSeconds()} ${due.getUTCMinutes()} ${due.getUTCHours()} * * *`;
+    await run(async () =>
+      recipes.schedule('task', daily, async ({ attempt }) => {
+        attempts.push(attempt);
+        void flood();
+      }),
+    );
+    const [outcomes] = await run(() => Promise.all([flood(), job.done(), lease.release()]));
+    assert.ok(outcomes.some(({ status }) => status === 'rejected'));
+    assert.equal(await run(() => recipes.lock('lock').holder()), undefined);
+    await cluster.time.run(40_000);
+    assert.deepEqual(attempts, [1]);
+    await run(() => recipes.close());
+  });
+
+  test(`an entry is kept alive although writes wait for longer than it lasts: ${at}`, async (t) => {
+    const cluster = await loadedCluster(t, { kind: 'map', at, costMs: 20 });
+    const loop = cluster.loops[at];
+    const recipes = await cluster.drive(
+      cluster.on(at, async (node) => openRecipes(node, { clock: loop })),
+    );
+    const map = recipes.map('services');
+    await cluster.drive(loop.run(() => map.keepAlive('web', 'up', { ttlMs: 3_000 })));
+    const offered = new OfferedLoad(cluster);
+    await offered.keep({ times: 3, seconds: 8 });
+    assert.notEqual(await cluster.drive(loop.run(() => map.get('web'))), undefined);
+    await offered.end();
+    await cluster.drive(loop.run(() => recipes.close()));
+  });
+}
+
+test("a follower's own write outlasts a leader whose queue is full", async (t) => {
+  const options = { queuedEntriesMax: 8 };
+  const cluster = await loadedCluster(t, { kind: 'command', at: 'all', costMs: 30, options });
+  const [leader, follower] = cluster.sites.map(
+    ({ loop, write }) =>
+      (count: number, how = {}) =>
+        loop.run(() => Promise.allSettled(Array.from({ length: count }, () => write(0, how)))),
+  );
+  void leader?.(8);
+  const outcomes = await cluster.drive(must(follower, 'b has callers')(8, { _isUrgent: true }));
+  assert.equal(
+    outcomes.find(({ status }) => status === 'rejected'),
+    undefined,
+  );
+});
+
+for (const isUrgent of [false, true])
+  test(`a write without a session from a node that cannot store ${isUrgent ? 'passes' : 'waits behind'} those that the leader holds`, async (t) => {
+    const cluster = await loadedCluster(t, { kind: 'raw', at: 'a', costMs: 4 });
+    const leader = must(cluster.sites[0], 'a has callers');
+    cluster.disk.b = 20_000;
+    const writes = () => Array.from({ length: 1_500 }, () => leader.write(0, { timeoutMs: 9_000 }));
+    void leader.loop.run(() => Promise.allSettled(writes()));
+    await cluster.time.run(2_000);
+    const options = { timeoutMs: 9_000, _isUrgent: isUrgent };
+    await cluster.drive(
+      cluster.on('b', (node) => node.route('key').replicate('put', '1', options)),
+    );
+    cluster.disk.b = 0;
+    assert.equal(cluster.applied.length < 1_000, isUrgent);
+  });
+
+for (const at of ['b', 'client'] as const)
+  test(`the commands of a worker pass the starts of workflows that wait: ${at}`, async (t) => {
+    const options = { machines: { workflows: workflowMachine } };
+    const load = { kind: 'command', isOnDisk: true, at, costMs: 4, options } as const;
+    const cluster = await loadedCluster(t, load);
+    const { loop, client } = must(cluster.sites[0], 'there are callers');
+    const source = client ?? (await cluster.drive(cluster.on('b', async (node) => node)));
+    const workflows = openWorkflows(source);
+    const idle = defineWorkflow('idle', async (_, input: string) => input);
+    let startedCount = 0;
+    const start = async (): Promise<void> => {
+      await workflows.start(idle, ' '.repeat(4_000));
+      startedCount += 1;
+    };
+    const { service } = new Link(source, () => {});
+    const review = () => service.review({ shard: 'workflows:0' });
+    await cluster.drive(loop.run(() => start().then(review)));
+    // A first burst enters the log as a whole, and shows the node its limit.
+    void loop.run(() => Promise.all(Array.from({ length: 200 }, start)));
+    await cluster.time.run(500);
+    const starting = loop.run(() => Promise.all(Array.from({ length: 2_200 }, start)));
+    await cluster.time.run(2_000);
+    const formerCount = startedCount;
+    await cluster.drive(loop.run(() => Promise.all([review(), review()])));
+    const aheadCount = startedCount - formerCount;
+    await cluster.drive(starting);
+    assert.ok(aheadCount < 400, `${aheadCount} commands came first`);
+  });
