@@ -49,16 +49,16 @@ export async function runWorkload(
     let client: Client | undefined;
     const sharedClient = (): Client => (client ??= library.createClient(cluster.clientOptions()));
     for (const source of workload.sources) {
-      const { action, bytes, ...plain } = source;
+      const { action: _action, bytes: _bytes, ...plain } = source;
       await cluster.drive(warmUp(run, plain, callerOf(run, plain, sharedClient)));
     }
     await cluster.time.run(500);
     // Maintenance may be refused. Only what it does to the calls is compared.
     for (const incident of workload.incidents ?? [])
       for (const id of incident.on)
-        cluster.loops[id].setTimer(incident.atMs, () =>
-          carryOut(run, id, incident).catch(() => {}),
-        );
+        cluster.loops[id].setTimer(incident.atMs, () => {
+          carryOut(run, id, incident).catch(() => {});
+        });
     const offering = workload.sources.map(async (source) => ({
       source,
       outcomes: await offer(run, source, callerOf(run, source, sharedClient)),

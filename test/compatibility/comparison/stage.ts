@@ -94,7 +94,7 @@ function consume({ cluster, hosts, awaitedEffects }: Stage, id: Id): void {
   const { services } = hosts[id];
   const handle = ({ event }: { event: { data: Call } }) =>
     awaitedEffects.get(event.data.serial)?.();
-  cluster.loops[id].defer(
-    () => services && cluster.node(id).consume(services.main, handle, { consumer: 'all' }),
-  );
+  cluster.loops[id].defer(() => {
+    if (services) void cluster.node(id).consume(services.main, handle, { consumer: 'all' });
+  });
 }

@@ -51,10 +51,10 @@ export async function assertManagedStoresWhole(t: TestContext, directory: string
 function countingMachine(): StateMachine {
   let file = '';
   const read = (): Store =>
-    existsSync(file) ? JSON.parse(readFileSync(file, 'utf8')) : { index: 0, counts: {} };
+    existsSync(file) ? (JSON.parse(readFileSync(file, 'utf8')) as Store) : { index: 0, counts: {} };
   const write = (store: Store) => writeFileSync(file, JSON.stringify(store));
   const decode = async (data: SnapshotData): Promise<Store> =>
-    JSON.parse(Buffer.from(await data.bytes()).toString());
+    JSON.parse(Buffer.from(await data.bytes()).toString()) as Store;
   const countsOf = (isKept: (key: string) => boolean) =>
     Object.fromEntries(Object.entries(read().counts).filter(([key]) => isKept(key)));
   return {
