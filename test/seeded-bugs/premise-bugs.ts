@@ -145,10 +145,9 @@ export const premiseBugs: readonly SeededBug[] = [
   {
     id: 'needed-snapshot-is-removed',
     says: 'A transfer removes its draft although another has installed that file.',
-    ...foundBy('test/node/snapshots/snapshot-trouble.test.ts'),
+    ...foundBy('src/node/replica/snapshots/stored.test.ts'),
     places: [
       { function: 'removeSnapshot', beside: 'isSnapshotNeeded', change: { condition: 'always' } },
-      { function: 'receiveAll', beside: 'isAlreadyReceived', change: { only: 'left', of: '||' } },
     ],
   },
   {

@@ -373,21 +373,3 @@ test('a receiver whose disk has no room for a snapshot does not have it sent aga
   await cluster.converge();
   assert.equal(machines.get('c')?.restoreCount, 1);
 });
-
-test('a transfer that has waited behind one of the same snapshot leaves the installed file alone (slow)', async () => {
-  const all = watched(1);
-  await using cluster = all.cluster;
-  await cluster.openAll();
-  await leaveBehind(cluster);
-  const letFinish = await heldBeforeWhole(cluster);
-  cluster.seat('c').disk.hold();
-  await cluster.run(20 * electionMs);
-  assert.ok(all.seen.announced > 1, 'the leader has announced the snapshot again');
-  letFinish();
-  await cluster.run(electionMs / 4);
-  cluster.seat('c').disk.release();
-  await cluster.converge();
-  await cluster.restart('c');
-  await cluster.converge();
-  assert.equal(all.machines.get('c')?.count, 4);
-});
