@@ -34,7 +34,7 @@ export function openStored(
   t: TestContext,
   directory: string,
   wallMs: number,
-  options: Pick<NodeOptions, 'machines' | 'sessionMs' | 'http'> & {
+  options: Pick<Parameters<typeof openNode>[0], 'machines' | 'sessionMs' | 'http'> & {
     members: Record<string, string>;
   },
 ): Promise<KommanderNode[]> {

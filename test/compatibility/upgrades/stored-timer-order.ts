@@ -12,6 +12,7 @@ import {
   type KommanderNode,
   query,
   restoreBackup,
+  type ServiceHandle,
 } from '../../../src/index.ts';
 import { type Database, sqlite } from '../../../src/sqlite/index.ts';
 import { durableWal } from '../../../src/wal/durable.ts';
@@ -36,7 +37,7 @@ export async function assertTimerOrderWhole(t: TestContext, directory: string): 
     const [node] = nodes;
     assert.ok(node);
     for (const [position, [name, machine]] of Object.entries(machines).entries()) {
-      const service = node.service(machine);
+      const service: ServiceHandle<typeof flats> = node.service(machine);
       const failed = await node.failedMessages(machine, patient);
       assert.deepEqual(
         failed.map(({ key, timer, id }) => `${key}: ${timer} ${id}`).sort(),

@@ -54,6 +54,14 @@ const workloads: Record<string, Workload> = {
       },
     ]),
   ),
+  "a client's burst of which some calls are refused and retried": {
+    seed: 93,
+    syncMs: 20,
+    sources: [
+      { ...bulk, at: 'client', calls: { count: 4_000 }, costMs: 4.5, dearShare: 0.05 },
+      { name: 'steady', at: 'client', calls: { perSecond: 50, seconds: 16 }, costMs: 2 },
+    ],
+  },
   'steady calls after the syncs of the followers have become slow': {
     roundTripMs: 70,
     syncMs: 20,
