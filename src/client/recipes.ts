@@ -2,7 +2,8 @@
 // commands and queries go to a node here, in batches with all other calls.
 
 import { isKommanderError, KommanderError } from '../base/errors.ts';
-import { isFollowUp, newContext, waitedMsOf } from '../recipes/calls/context.ts';
+import { newContext, waitedMsOf } from '../recipes/calls/context.ts';
+import { isFollowUp } from '../recipes/calls/follow-ups.ts';
 import { longPollingLink, type RemoteLink } from '../recipes/calls/long-polls.ts';
 import { jsonTextOf, type OperationCall } from '../recipes/operation.ts';
 import { type SharedRecipes, sharedRecipes } from '../recipes/shared.ts';

@@ -84,7 +84,10 @@ export interface NodeCluster extends AsyncDisposable {
   /** Lets time pass until the promise has settled. */
   readonly drive: <Result>(promise: Promise<Result>, withinMs?: number) => Promise<Result>;
   /** As `drive`, and the promise must fail. */
-  driveFailure(promise: Promise<unknown>, withinMs?: number): Promise<Error & { code?: string }>;
+  driveFailure(
+    promise: Promise<unknown>,
+    withinMs?: number,
+  ): Promise<Error & { code?: string; details?: unknown }>;
   run(ms: number): Promise<void>;
   /** Lets time pass until `isDone`. */
   until(isDone: () => boolean, what: string, withinMs?: number): Promise<void>;

@@ -13,13 +13,8 @@ import {
   type TypedMachine,
   type TypedPartition,
 } from '../../index.ts';
-import {
-  type Context,
-  isFollowUp,
-  type Link,
-  type RecipeWriteOptions,
-  waitedMsOf,
-} from '../calls/context.ts';
+import { type Context, type Link, type RecipeWriteOptions, waitedMsOf } from '../calls/context.ts';
+import { isFollowUp } from '../calls/follow-ups.ts';
 import { falseIfQueryUnknown } from '../calls/version-check.ts';
 import { jsonTextOf, type OperationCall, type Version } from '../operation.ts';
 import type { State } from '../state.ts';

@@ -5,7 +5,8 @@ import { defaultTimeoutMsOf, type Source, type Workload } from './workloads.ts';
 
 /**
  * A source `fails` if it had no failure before, and has some now. That is only `marginal` if it was
- * close to its timeout before, so that chance decides. `mended` and `quicker` are the reverse cases.
+ * close to its timeout before, so that chance decides. `mended` and `quicker` are the reverse
+ * cases.
  */
 export type Difference = 'fails' | 'marginal' | 'slower' | 'mended' | 'quicker';
 

@@ -53,7 +53,7 @@ export interface Incident {
 
 export interface Workload {
   readonly seed?: number;
-  /** By default a service. `async` is a raw machine that waits, and takes `callMs` for each call. */
+  /** By default a service. `async` is a raw machine that waits for `callMs` in each call. */
   readonly machine?: 'service' | 'raw' | 'async';
   readonly callMs?: number;
   readonly partitions?: number;

@@ -1,6 +1,6 @@
 // Checks the logs, the stores and the backup of release 0.10.0 for a machine whose stores the nodes
-// open and delete. It counts the writes of each key. The node `c` has missed a merge, and a store of
-// `b` lacks the last entries.
+// open and delete. It counts the writes of each key. The node `c` has missed a merge, and a store
+// of `b` lacks the last entries.
 
 import assert from 'node:assert/strict';
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';

@@ -1,3 +1,5 @@
+// The rule of the window, on paths whose latency is known for every load.
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { firstWindow, type Measurement, type Window } from '../state/window.ts';
