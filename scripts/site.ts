@@ -36,7 +36,6 @@ const config = {
   outDir,
   ignoreDeadLinks: 'localhostLinks',
   themeConfig: {
-    search: { provider: 'local' },
     nav: [
       { text: 'Manual', link: '/docs/' },
       { text: 'Examples', link: '/examples/' },
@@ -49,14 +48,28 @@ const config = {
 rmSync(copies, { recursive: true, force: true });
 for (const page of pages) await writeInto(copies, siteName(page), withSiteLinks(page));
 cpSync(path.join(root, images), path.join(copies, images), { recursive: true });
-await writeInto(
-  copies,
-  '.vitepress/config.mjs',
+// JSON has no functions, so the settings that need one are added as source text.
+const configLines = [
+  `const config = ${JSON.stringify(config)};`,
   // Headings get the anchors that they have in the repository, and braces are no attributes.
-  `export default { ...${JSON.stringify(config)}, markdown: { anchor: { slugify: ${anchorOf.toString()} }, attrs: { disable: true } } };\n`,
-);
+  `config.markdown = { anchor: { slugify: ${anchorOf.toString()} }, attrs: { disable: true } };`,
+  // A result of the search has all words of the query.
+  `const searchOptions = { combineWith: 'AND', boostDocument: ${searchWeightOf.toString()} };`,
+  "config.themeConfig.search = { provider: 'local', options: { miniSearch: { searchOptions } } };",
+  'export default config;',
+];
+await writeInto(copies, '.vitepress/config.mjs', `${configLines.join('\n')}\n`);
 execFileSync(process.execPath, [vitepress, 'build', copies], { stdio: 'inherit' });
 process.stdout.write(`The site is in ${outDir}. To look at it: ${vitepress} preview ${copies}\n`);
+
+/**
+ * Ranks the guides above the pages that only list a word. It runs in the reader's browser, so it
+ * can use nothing else of this file.
+ */
+function searchWeightOf(sectionUrl: string): number {
+  if (/\/reference\/names\/|\/CHANGELOG\./.test(sectionUrl)) return 0.1;
+  return /\/docs\/(?:start|build|operate)\//.test(sectionUrl) ? 1.5 : 1;
+}
 
 function siteName(page: string): string {
   return page.replace(/README\.md$/, 'index.md');

@@ -1,5 +1,5 @@
-// The manual as a site: its links lead somewhere, its search finds names, and it fits a phone.
-// `SITE_PICTURES=DIR` keeps screenshots.
+// The manual as a site: its links lead somewhere, its search finds names and guides, and it fits a
+// phone. `SITE_PICTURES=DIR` keeps screenshots.
 // Slow: it installs the generator, builds the site, and opens it in a browser.
 
 import assert from 'node:assert/strict';
@@ -8,7 +8,7 @@ import { once } from 'node:events';
 import { existsSync, globSync, readFileSync } from 'node:fs';
 import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { serve } from '@hono/node-server';
 import { serveStatic } from '@hono/node-server/serve-static';
@@ -48,9 +48,8 @@ test('the site builds, and every link leads to a file and a heading', {
   assert.deepEqual(dead, []);
 });
 
-test('the search finds an option and an error, on a desktop and a phone', {
-  skip: skipWithoutBrowser,
-}, async (t) => {
+/** @returns the address of the home page */
+async function serveSite(t: TestContext): Promise<string> {
   const { fetch } = new Hono().use(
     `${base}*`,
     serveStatic({ root: site, rewriteRequestPath: withoutBase }),
@@ -58,6 +57,14 @@ test('the search finds an option and an error, on a desktop and a phone', {
   const server = serve({ fetch, hostname: '127.0.0.1', port: 0, overrideGlobalObjects: false });
   t.after(() => void server.close());
   await once(server, 'listening');
+  const { port } = server.address() as AddressInfo;
+  return `http://127.0.0.1:${port}${base}`;
+}
+
+test('the search finds an option and an error, on a desktop and a phone', {
+  skip: skipWithoutBrowser,
+}, async (t) => {
+  const home = await serveSite(t);
   await using browser = await openBrowser();
   for (const [name, reference, width] of [
     ['electionPriority', 'options', 1_280],
@@ -68,8 +75,7 @@ test('the search finds an option and an error, on a desktop and a phone', {
       const { SITE_PICTURES: folder } = process.env;
       if (folder) await page.screenshot({ path: join(folder, `${what}-${width}.png`) });
     };
-    const { port } = server.address() as AddressInfo;
-    await page.goto(`http://127.0.0.1:${port}${base}`, { waitUntil: 'networkidle' });
+    await page.goto(home, { waitUntil: 'networkidle' });
     await keepPicture('home');
     await page.getByRole('button', { name: 'Search' }).click();
     await page.locator('#localsearch-input').fill(name);
@@ -77,5 +83,37 @@ test('the search finds an option and an error, on a desktop and a phone', {
     await page.locator('main td', { hasText: name }).first().scrollIntoViewIfNeeded();
     await keepPicture('found');
     assert.equal(await page.evaluate('document.documentElement.scrollWidth'), width);
+  }
+});
+
+test('the page that teaches a subject is among the first five results of the search', {
+  skip: skipWithoutBrowser,
+}, async (t) => {
+  const home = await serveSite(t);
+  await using browser = await openBrowser();
+  const page = await browser.newPage();
+  await page.goto(home, { waitUntil: 'networkidle' });
+  await page.getByRole('button', { name: 'Search' }).click();
+  const results = page.locator('a.result');
+  for (const [query, guide] of [
+    ['snapshot', 'start/concepts'],
+    ['add a node', 'operate/members'],
+    ['split brain', 'start/concepts'],
+    ['admission control', 'internals/admission-control'],
+    ['joint consensus', 'internals/raft'],
+    ['backup', 'operate/backup-and-recovery'],
+  ] as const) {
+    await t.test(query, async (t) => {
+      // The results of the previous query must be gone before the new ones are read.
+      await page.locator('#localsearch-input').fill('');
+      await results.first().waitFor({ state: 'detached' });
+      await page.locator('#localsearch-input').fill(query);
+      await results.first().waitFor();
+      const firstFive = (await results.all()).slice(0, 5);
+      const links = await Promise.all(firstFive.map((result) => result.getAttribute('href')));
+      const rank = 1 + links.findIndex((link) => link?.startsWith(`${base}docs/${guide}.html`));
+      assert.ok(rank > 0, `${guide} is not among ${links.join(', ')}`);
+      t.diagnostic(`${guide} is result ${rank}`);
+    });
   }
 });
