@@ -25,10 +25,8 @@ async function recorded(
 ): Promise<{ digest: string; lines: string[] }> {
   const lines: string[] = [];
   const record = { write: (line: string): void => void lines.push(line) };
-  const result = await simulate({
-    ...keyValueProof(seed, profile, { durationMs, record }),
-    endsWithFailover: true,
-  });
+  const proof = { ...keyValueProof(seed, profile, { durationMs, record }), endsWithFailover: true };
+  const result = await simulate(proof);
   assert.equal(result.report, undefined);
   return { digest: result.digest ?? '', lines };
 }

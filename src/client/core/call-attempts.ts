@@ -35,6 +35,7 @@ import {
 } from './attempts.ts';
 import { isSameCaller, type RenewToken, tokenOf, withToken } from './credentials.ts';
 import { concernsGroup } from './group-refusals.ts';
+import { isShedding } from './lanes.ts';
 import { alarm, jittered, pause, stopwatch } from './runtime.ts';
 import { callDuplicatesMax, isAsking, mayDuplicate, noteDuration } from './same-url.ts';
 import { noteServerTime } from './server-clock.ts';
@@ -231,8 +232,8 @@ function tryNextServer<Result>(call: ClientCall<Result>): number {
 
 /** A burst takes its chance. Once the client refuses calls anyway, known outcomes come first. */
 function isTooLateForOverload<Result>({ caller, restMs }: ClientCall<Result>): boolean {
-  const isShedding = [...caller.admission.lanes.values()].some((lane) => lane.shedTimeoutMs > 0);
-  return restMs() < overloadedAnswerMs[isShedding ? 'atMost' : 'usually'];
+  const isRefusing = [...caller.admission.lanes.values()].some(isShedding);
+  return restMs() < overloadedAnswerMs[isRefusing ? 'atMost' : 'usually'];
 }
 
 /** @returns the pause */

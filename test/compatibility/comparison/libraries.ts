@@ -25,6 +25,8 @@ export async function libraryAt(
   root: string = join(import.meta.dirname, '../../..'),
 ): Promise<Library> {
   const files = entries.map((entry) => join(root, 'src', `${entry}.ts`)).filter(existsSync);
-  const modules = await Promise.all(files.map((file) => import(pathToFileURL(file).href) as Promise<object>));
+  const modules = await Promise.all(
+    files.map((file) => import(pathToFileURL(file).href) as Promise<object>),
+  );
   return Object.assign({}, ...modules) as Library;
 }

@@ -3,6 +3,7 @@
 //
 //   --with COMMIT   a release to compare with; may be repeated (default: the last one)
 //   --of COMMIT     what is compared with it (default: today's code)
+//   --failures      run a release only where a source fails now: much quicker, but blind to latency
 //   --seed N        the first seed (default 1)
 //   --seeds N       how many (default 100, or with --seed one, whose workload is then printed)
 
@@ -24,6 +25,7 @@ const { values: args } = parseArgs({
   options: {
     with: { type: 'string', multiple: true, default: commits.slice(-1) },
     of: { type: 'string' },
+    failures: { type: 'boolean', default: false },
     seed: { type: 'string' },
     seeds: { type: 'string' },
   },
@@ -68,6 +70,8 @@ async function compare(seed: number): Promise<void> {
   for (const { commit, earlier, found } of rivals) {
     if (results === undefined || workload.earlier?.length)
       results = await runWorkload(workload, library, earlier);
+    if (args.failures && Object.values(results).every(({ failedCount }) => failedCount === 0))
+      continue;
     const earlierResults = await runWorkload(workload, earlier);
     for (const source of workload.sources) {
       const before = must(earlierResults[source.name], 'each source has a summary');
