@@ -21,7 +21,6 @@ import type {
   Served,
   ServerStart,
 } from './group.ts';
-import { sessionMsMin } from './idempotency.ts';
 import { operatorRoutes } from './operators/routes.ts';
 import { RequestDates } from './request-dates.ts';
 import { serviceRoutes } from './services/group.ts';
@@ -91,8 +90,7 @@ export class Mounts<Given> {
     const { clock, observer } = this.#options;
     const operations = new Map<string, BatchOperations>();
     const closing = this.#closing.signal;
-    // With a shorter time, the delays of an ordinary network would count as too long.
-    const sessionMs = Math.max(attached.sessionMs, sessionMsMin);
+    const { sessionMs } = attached;
     const dates = new RequestDates({ node: attached.node as OwnNode, clock, sessionMs, closing });
     const served = { ...attached, clock, observer, dates, closing, operations, waits: new Map() };
     for (const mount of this.#mounts) {

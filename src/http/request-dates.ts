@@ -38,8 +38,10 @@ export class RequestDates {
   #wokenAtMs = -Infinity;
 
   constructor(options: RequestDatesOptions) {
-    const { clock, sessionMs, closing } = options;
-    this.#options = options;
+    // With a shorter time, the differences between the nodes' clocks would count as delays.
+    const sessionMs = Math.max(options.sessionMs, 4 * notableErrorMs);
+    const { clock, closing } = options;
+    this.#options = { ...options, sessionMs };
     this.#runningAtMs = clock.monotonicMs();
     const watch = (): void => {
       this.#noteRunning();

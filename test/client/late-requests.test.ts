@@ -3,6 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { clientKeyPrefix } from '../../src/base/client-keys.ts';
 import { postOnce } from '../../src/cli/remote/once.ts';
 import type { Target } from '../../src/cli/remote/target.ts';
 import { createClient } from '../../src/client/with-recipes.ts';
@@ -17,8 +18,9 @@ const counter = defineMachine({
   commands: { add: command({ public: true }, (state: { count: number }) => ++state.count) },
 });
 
-async function openCounter(t: TestContext) {
+async function openCounter(t: TestContext, options: { sessionMs?: number } = {}) {
   const node = await openNode({
+    ...options,
     data: temporaryDirectory(t),
     http: { listen: '127.0.0.1:0' },
     machines: { counter, recipes: recipeMachine },
@@ -70,4 +72,15 @@ test('a plain request with an old date has no effect, and one without a date is 
   const old = await add({ 'idempotency-key': 'a', 'kommander-sent-ms': `${Date.now() - 420_000}` });
   assert.match(await old.text(), /SESSION_EXPIRED/);
   assert.equal(await (await add({ 'idempotency-key': 'b' })).json(), 1);
+});
+
+test('a node with a short sessionMs refuses a request that is older than its own memory', async (t) => {
+  await using served = await openCounter(t, { sessionMs: 4_000 });
+  const add = (key: string, agoMs: number) =>
+    fetch(`${served.url}/v1/services/counter/add`, {
+      method: 'POST',
+      headers: { 'idempotency-key': key, 'kommander-sent-ms': `${Date.now() - agoMs}` },
+    });
+  assert.match(await (await add(`${clientKeyPrefix}late`, 6_000)).text(), /SESSION_EXPIRED/);
+  assert.equal(await (await add(`${clientKeyPrefix}prompt`, 0)).json(), 1);
 });
