@@ -15,6 +15,7 @@ import { encodeRuns } from '../../src/ports/run.ts';
 import { membersOf } from '../../src/testing/contracts/wal/model.ts';
 import { type StoreSurvey, surveyStore } from '../../src/wal/closed/store-survey.ts';
 import { encodeBase } from '../../src/wal/engine/record.ts';
+import { usedName } from '../../src/wal/files/files.ts';
 import { readSqliteStore } from '../../src/wal/sqlite/reader.ts';
 import { gapsMax, runSteps } from '../../src/wal/sqlite/steps.ts';
 import { databaseName, journalName } from '../../src/wal/sqlite/store.ts';
@@ -323,7 +324,9 @@ test('a database that is invalid, truncated or missing is reported in plain word
   const cut = await survey(path);
   assert.equal(cut.damages[0]?.lost, 'anything');
   await writeFile(file, '');
-  // Without a journal it may be one to which nothing was ever written.
+  assert.match((await survey(path)).damages[0]?.what ?? '', /the store was in use/);
+  // Without that mark, as earlier releases leave a store, nothing may ever have been written.
+  await rm(join(path, usedName));
   assert.deepEqual(await survey(path), {
     ...{ metadata: new Map(), partitions: [], damages: [], damageCount: 0 },
   });

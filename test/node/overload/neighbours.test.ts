@@ -30,6 +30,15 @@ const workloads: Record<string, Workload> = {
       { ...light, service: 'other' },
     ],
   },
+  'light calls beside an import into their partition, whose node also writes small entries': {
+    seed: 5_037,
+    diskBytesPerMs: 3_000,
+    sources: [
+      { ...bulk, at: 'b', calls: { count: 2_048, concurrency: 256 }, bytes: 11_719 },
+      { ...light, at: 'a', calls: { perSecond: 300, seconds: 9 } },
+      { name: 'events', at: 'b', action: 'event', calls: { perSecond: 2, seconds: 8 } },
+    ],
+  },
   'an import before many cheap calls': {
     sources: [
       { ...bulk, calls: { count: 1_000 }, costMs: 4, timeoutMs: 7_500 },

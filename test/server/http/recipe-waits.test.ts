@@ -88,6 +88,7 @@ async function openStage(t: TestContext) {
     node,
     recipes,
     sessionMs: 300_000,
+    dates: { admit: () => 0 },
     waits: new Map(),
     operations,
   } as object as RecipeService;

@@ -110,7 +110,7 @@ function loopFinding({ nodeId, blocked, electionMs }: NodeReport): Finding | und
       `${durationText(blocked.agoMs)} ago its timer was ${durationText(blocked.forMs)} late; the election timeout is ${durationText(electionMs)}`,
     ],
     nextStep:
-      'If a finding names a slow command, query or migration, begin there. If none does, look for a lack of processors or for swapping (`vmstat 1`), a paused container, or other code that runs for long. As a last resort, raise the option electionTicks (--election-ticks) on all nodes.',
+      'If a finding names a slow command, query or migration, begin there. If none does, look for a lack of processors or for swapping (`vmstat 1`), a paused container, or other code that runs for long, from which the option worker (--worker-thread) protects the node. As a last resort, raise the option electionTicks (--election-ticks) on all nodes.',
   };
 }
 

@@ -8,14 +8,20 @@ export function count({ proposals }: Partition, proposal: Proposal): void {
   proposals.entries += proposal.weight;
   proposals.bytes += proposal.bytes;
   if (proposal.systemType !== undefined) proposals.systemCount += 1;
-  if (proposal.serial > 0) (proposals.admission as Admission).sentCount += proposal.size;
+  if (proposal.serial > 0) countSent(proposals.admission as Admission, proposal, 1);
 }
 
 export function uncountProposal({ proposals }: Partition, proposal: Proposal): void {
   proposals.entries -= proposal.weight;
   proposals.bytes -= proposal.bytes;
   if (proposal.systemType !== undefined) proposals.systemCount -= 1;
-  if (proposal.serial > 0) (proposals.admission as Admission).sentCount -= proposal.size;
+  if (proposal.serial > 0) countSent(proposals.admission as Admission, proposal, -1);
+}
+
+/** Adds an admitted write to those that are under way, or takes it away. */
+export function countSent(admission: Admission, { size, bytes }: Proposal, sign: 1 | -1): void {
+  admission.sentCount += sign * size;
+  admission.sentBytes += sign * bytes;
 }
 
 /**

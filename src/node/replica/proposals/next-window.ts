@@ -98,11 +98,9 @@ function nextBaseMs(window: Window, measured: Measurement, wasInVain: boolean): 
 
 /** Whether the load of this partition cannot explain the latency. */
 function hasOtherCause(last: Measurement | undefined, measured: Measurement): boolean {
-  const { latencyMs, count, ownBytes, isBystander, isHolding } = measured;
+  const { latencyMs, count, ownCount, ownBytes, isBystander, isHolding } = measured;
   if (count === 1 && !isHolding) return true;
   if (last === undefined || latencyMs < queueDelayMs) return false;
-  // While a spike begins, everybody's last write is small beside what has come since.
-  if (isBystander && latencyMs < growthFactor * last.latencyMs) return true;
-  const growth = Math.max(1, count / last.count, ownBytes / last.ownBytes);
-  return latencyMs > jumpFactor * growth * last.latencyMs;
+  const growth = Math.max(1, ownCount / last.ownCount, ownBytes / last.ownBytes);
+  return isBystander || latencyMs > jumpFactor * growth * last.latencyMs;
 }
