@@ -220,7 +220,10 @@ async function oldestNeededBy(files: Files, sealed: FoundSegment): Promise<numbe
 }
 
 function lossError({ what, file }: Loss): Error {
-  return corrupt(`${what}. Put the original back if you have it. Otherwise the store is lost. ${readmissionAdvice}`, { file });
+  return corrupt(
+    `${what}. Put the original back if you have it. Otherwise the store is lost. ${readmissionAdvice}`,
+    { file },
+  );
 }
 
 /** Opens the file of a segment for the time of `use`. */
