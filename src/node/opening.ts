@@ -14,14 +14,15 @@ import { nodeCalls } from './calls.ts';
 import { storeStops } from './closing.ts';
 import { checkJoinOption, firstStateOf, listenForFormerCluster } from './control/index.ts';
 import type { Layers } from './layers.ts';
-import { closeStores, noteLogIds } from './own-stores.ts';
 import { ownReplicaId } from './peers/index.ts';
 import { attachLayers, enterCluster, newPresence } from './presence.ts';
 import { restoreMachines } from './replays.ts';
 import type { CoreTrace } from './replica/index.ts';
 import {
   checkBuilds,
+  closeStores,
   measureMemory,
+  noteLogIds,
   noteStoreTrouble,
   removeLeftoverFolders,
   resumeDoubts,
@@ -95,7 +96,7 @@ export async function openLayers(
       keepAlive,
     });
     builtLayers = layers;
-    noteLogIds(layers);
+    noteLogIds(layers.replicas);
     settings.storeHome.onTrouble = (...given) => noteStoreTrouble(layers.replicas, ...given);
     openedResources.add({ close: () => closeStores(settings.storeHome) });
     onBuilt?.(layers);

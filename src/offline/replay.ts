@@ -9,9 +9,9 @@ import {
   describeEvent,
   describeField,
   describeInput,
-} from '../raft/describe.ts';
-import { hollowMessage } from '../raft/hollow.ts';
-import { type ReplayedStep, type ReplayOutcome, replay } from '../raft/replay.ts';
+} from '../raft/recording/describe.ts';
+import { hollowMessage } from '../raft/recording/hollow.ts';
+import { type ReplayedStep, type ReplayOutcome, replay } from '../raft/recording/replay.ts';
 import type { TraceEvent } from '../raft/trace.ts';
 import type { ReplicaId } from '../raft/types.ts';
 

@@ -12,7 +12,6 @@ import {
   stateOf,
 } from '../../test/support/core-cluster.ts';
 import { must } from '../base/assert.ts';
-import { coreStateOf } from './core-state.ts';
 import {
   checkInvariants,
   leaveGroup,
@@ -25,7 +24,8 @@ import {
   step,
   tick,
 } from './raft.ts';
-import { recordOf } from './recording-reader.ts';
+import { coreStateOf } from './recording/core-state.ts';
+import { recordOf } from './recording/recording-reader.ts';
 import { emptyConfState, emptyHardState, type HardState, Role, type Snapshot } from './types.ts';
 
 const seed: Snapshot = {

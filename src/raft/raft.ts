@@ -26,8 +26,13 @@ import {
   tickLeader,
 } from './election.ts';
 import { tryRestore } from './follower.ts';
-import { hexOf, hollowInstallSnapshot, hollowSnapshot } from './hollow.ts';
 import { shrinkInflights } from './inflights.ts';
+import { abortTransfer, timeoutNow } from './leader-transfer.ts';
+import { compactTo, trimTail } from './log.ts';
+import { changedConfState, isVoter } from './membership.ts';
+import { confirmRounds, forwardReadIndex, handleReadIndex } from './read-index.ts';
+import type { Ready } from './ready.ts';
+import { hexOf, hollowInstallSnapshot, hollowSnapshot } from './recording/hollow.ts';
 import {
   Code,
   forgetInputs,
@@ -44,13 +49,8 @@ import {
   recordStorageAppended,
   recordStorageApplied,
   recordTick,
-} from './input-recorder.ts';
-import { abortTransfer, timeoutNow } from './leader-transfer.ts';
-import { compactTo, trimTail } from './log.ts';
-import { changedConfState, isVoter } from './membership.ts';
-import { confirmRounds, forwardReadIndex, handleReadIndex } from './read-index.ts';
-import type { Ready } from './ready.ts';
-import { recordedConfig, unrecordedConfig } from './recorded-config.ts';
+} from './recording/input-recorder.ts';
+import { recordedConfig, unrecordedConfig } from './recording/recorded-config.ts';
 import {
   confChangeRefusal,
   handleSnapshotProgress,
@@ -436,8 +436,8 @@ export function shrink(raft: Raft): void {
   if (recording !== undefined) forgetInputs(recording);
 }
 
-export type { Raft } from './input-recorder.ts';
 export { checkInvariants } from './invariants.ts';
+export type { Raft } from './recording/input-recorder.ts';
 export { raftStatus } from './status.ts';
 export { hasReady } from './take-ready.ts';
 export { confChangeRefusal, hasRoomFor, isCampaignDue, successors };

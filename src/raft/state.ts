@@ -84,7 +84,7 @@ export interface RaftConfig {
    */
   readonly priority: number;
   readonly trace: ((event: TraceEvent) => void) | undefined;
-  /** Approximate size of the recording of inputs (`input-recorder.ts`). Absent: no recording. */
+  /** Approximate size of the recording of inputs (`recording/`). Absent: no recording. */
   readonly recordingBytesMax?: number;
 }
 

@@ -1,5 +1,5 @@
 // What the core reports while it decides, as structured events instead of text. Nodes log them,
-// tests print them, and a replay (`replay.ts`) shows them. `config.trace?.(event)` builds no event
+// tests print them, and a replay (`recording`) shows them. `config.trace?.(event)` builds no event
 // when nothing is listening.
 
 import type { ConfState, LogIndex, Message, ReplicaId, Role, Term } from './types.ts';

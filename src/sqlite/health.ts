@@ -1,6 +1,6 @@
 // Classifies the errors of a database (full disk, lock, damage), and reports the database's worst
 // trouble to the node, which logs it, hands leadership over, and rebuilds the replica
-// (`node/replica/store-troubles.ts`).
+// (`node/replica/machine-store/store-troubles.ts`).
 
 import { MalformedBytesError } from '../base/bytes.ts';
 import { isError } from '../base/thrown.ts';

@@ -57,7 +57,6 @@ export const importsOfServices: Readonly<Record<string, readonly string[]>> = {
   'node/control/partitions/same-machine': ['services/machine'],
   'node/control/partitions/split-merge-phases': ['services/commands/thrown'],
   'node/machines': ['services/instance', 'services/machine', 'services/service/versions'],
-  'node/own-stores': ['services/instance'],
   'node/replays': ['services/commands/recent-outcomes', 'services/instance', 'services/machine'],
   'node/replica/appending/appending': [
     'node/replica/services/steps/statement-limit',
@@ -96,6 +95,9 @@ export const importsOfServices: Readonly<Record<string, readonly string[]>> = {
   'node/replica/loop/startup-replay': ['node/replica/state/services/steps'],
   'node/replica/loop/tick': ['node/replica/services/steps/due-timers'],
   'node/replica/machine-failed': ['services/service/query-errors'],
+  'node/replica/machine-store/store-files': ['services/instance'],
+  'node/replica/machine-store/store-home': ['services/instance'],
+  'node/replica/machine-store/store-troubles': ['services/instance'],
   'node/replica/ranges/message-filter': ['node/replica/service-versions/own-version'],
   'node/replica/reads/consistency': ['services/instance'],
   'node/replica/reads/passes': [
@@ -113,11 +115,9 @@ export const importsOfServices: Readonly<Record<string, readonly string[]>> = {
   'node/replica/snapshots/quota': ['services/machine'],
   'node/replica/snapshots/restoring': ['node/replica/service-versions/own-version'],
   'node/replica/snapshots/sending': ['node/replica/build-gate'],
-  'node/replica/snapshots/store-files': ['services/instance'],
   'node/replica/state/context': ['node/replica/state/services/steps'],
   'node/replica/state/partition': ['node/replica/state/services/steps', 'services/instance'],
   'node/replica/state/reads': ['services/call', 'services/instance'],
-  'node/replica/store-troubles': ['services/instance'],
   'node/replica/topics': [
     'node/replica/services/steps/build-numbers',
     'node/replica/services/steps/demands',

@@ -2,7 +2,7 @@
 // entries, and then a message that it cannot obey.
 
 import type { CrashReport } from '../../src/node/replica/crash-reports/crash-report-file.ts';
-import type { CoreState } from '../../src/raft/core-state.ts';
+import type { CoreState } from '../../src/raft/recording/core-state.ts';
 import { emptyConfState } from '../../src/raft/types.ts';
 
 /**

@@ -18,7 +18,7 @@ import type {
 } from '../../ports/state-machine.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import type { Raft } from '../../raft/input-recorder.ts';
+import type { Raft } from '../../raft/recording/input-recorder.ts';
 import { type LogIndex, type PeerMessage, type ReplicaId, Role } from '../../raft/types.ts';
 import type { StoreHome } from '../../services/instance.ts';
 import type { VirtualClock } from '../virtual-clock.ts';

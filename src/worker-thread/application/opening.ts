@@ -4,7 +4,7 @@
 // channel. The application gets a proxy that has the methods of a node.
 
 import { partitionIdsOf } from '../../cluster/partition-map.ts';
-import { closeStores } from '../../node/own-stores.ts';
+import { closeStores } from '../../node/replica/machine-store/store-home.ts';
 import type { KommanderNode, NodeEvents } from '../../node/shared/api/node.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
 import { eventHub } from '../../node/shared/events.ts';

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { verdictOn } from '../../../src/node/replica/snapshots/recovered-store.ts';
+import { verdictOn } from '../../../src/node/replica/machine-store/recovered-store.ts';
 import type { RecoveredStore } from '../../../src/node/shared/index.ts';
 import type { OldStore } from '../../../src/offline/recovery/survivors.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';

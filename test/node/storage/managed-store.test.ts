@@ -13,7 +13,7 @@ import {
   type StartOptions,
   type StateMachine,
 } from '../../../src/index.ts';
-import { runningCallsMsMax } from '../../../src/node/managed-store.ts';
+import { runningCallsMsMax } from '../../../src/node/replica/machine-store/managed-store.ts';
 import { saveBackup } from '../../../src/offline/backup/directory.ts';
 import { restoreBackup } from '../../../src/offline/backup/restore.ts';
 import { durableWal } from '../../../src/wal/durable.ts';

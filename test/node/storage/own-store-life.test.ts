@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { utf8Text } from '../../../src/base/bytes.ts';
 import { sleep } from '../../../src/base/sleep.ts';
-import { runningCallsMsMax } from '../../../src/node/managed-store.ts';
+import { runningCallsMsMax } from '../../../src/node/replica/machine-store/managed-store.ts';
 import { takeSnapshot } from '../../../src/node/replica/snapshots/snapshots.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import { backedUp, restored } from '../../support/backups.ts';

@@ -1,6 +1,6 @@
 // What a replica does with its entries while the store of its state machine is unusable
-// (`store-troubles.ts`). It skips those that need the store, but continues through its log. So it
-// still applies membership changes, and can install a copy of a later state.
+// (`machine-store/store-troubles.ts`). It skips those that need the store, but continues through
+// its log. So it still applies membership changes, and can install a copy of a later state.
 
 import type { LogIndex } from '../../../raft/types.ts';
 import { systemTypes } from '../../shared/index.ts';

@@ -17,6 +17,7 @@ import type { CommitResult, Probe, ReadResult, Wait } from '../../shared/index.t
 import { checkOpen, readProbe, waited } from '../../shared/index.ts';
 import { notLeader } from '../leadership/errors.ts';
 import { refusedByMachine } from '../machine-failed.ts';
+import { damageOf } from '../machine-store/store-troubles.ts';
 import { noReplica } from '../proposals/errors.ts';
 import { submitProposal } from '../proposals/proposals.ts';
 import { tryShareProposal } from '../proposals/shared-proposals.ts';
@@ -29,7 +30,6 @@ import { isRestoring } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, isUnusable, type Partition } from '../state/partition.ts';
 import { LocalOrigin, Proposal } from '../state/proposals.ts';
-import { damageOf } from '../store-troubles.ts';
 
 export interface RoutedRead extends Read {
   readonly rangeVersion: number;

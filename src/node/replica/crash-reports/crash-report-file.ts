@@ -12,8 +12,12 @@ import { isObject } from '../../../base/plain-object.ts';
 import { removePathSync } from '../../../ports/file-system.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { CoreConfig, CoreState } from '../../../raft/core-state.ts';
-import type { CoreRecord, RecordedCycle, RecordedStep } from '../../../raft/recording-reader.ts';
+import type { CoreConfig, CoreState } from '../../../raft/recording/core-state.ts';
+import type {
+  CoreRecord,
+  RecordedCycle,
+  RecordedStep,
+} from '../../../raft/recording/recording-reader.ts';
 import type { ReplicaId } from '../../../raft/types.ts';
 
 /** The last inputs of a replica's core and, if it stopped, the reason. Plain JSON values. */

@@ -6,7 +6,7 @@
 
 import { must } from '../../../base/assert.ts';
 import { releaseVersion } from '../../../base/release.ts';
-import { recordOf } from '../../../raft/recording-reader.ts';
+import { recordOf } from '../../../raft/recording/recording-reader.ts';
 import { clusterIdOf } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';

@@ -21,19 +21,23 @@ import {
   storedName,
 } from '../../shared/index.ts';
 import { adviceFor, machineFailed, missingVersionOf } from '../machine-failed.ts';
+import { type FoundStore, forgetStoreAhead, judgeStore } from '../machine-store/store-rule.ts';
+import { noteStoreTrouble } from '../machine-store/store-troubles.ts';
+import {
+  hasRawStore,
+  hasServiceStore,
+  noteRestoredIndex,
+} from '../machine-store/uncertain-store.ts';
 import { restorePacing } from '../memory/restore-limit.ts';
 import { reviewVersion } from '../service-versions/own-version.ts';
 import { restoreSessionTable } from '../sessions/replica.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasOtherVoter, isUnusable, type Partition } from '../state/partition.ts';
 import { closeForReads } from '../state/ranges.ts';
-import { noteStoreTrouble } from '../store-troubles.ts';
 import { enqueueUnit, noteMachineAt } from '../units/queue.ts';
 import { durableIndexOf } from './bases.ts';
-import { hasRawStore, hasServiceStore, noteRestoredIndex } from './own-store.ts';
 import { emptyMachine } from './range-machine.ts';
 import { settleSnapshotWait } from './snapshots.ts';
-import { type FoundStore, judgeStore } from './store-rule.ts';
 import { damagedBase, holdSnapshot, openStored } from './stored.ts';
 import { storedSessionTable } from './stored-sessions.ts';
 
@@ -87,7 +91,7 @@ async function restoreMachine(
   // recovery has shifted up.
   if (descriptor === undefined && originalIndex(partition.gaps, snapshot.index) === 0) return;
   const { snapshots, applyState } = partition;
-  snapshots.storeAhead = undefined;
+  forgetStoreAhead(partition);
   snapshots.formerStoreIndex = Math.max(snapshots.formerStoreIndex, applyState.machineIndex);
   const name = hasRawStore(partition) ? descriptor?.stored?.name : undefined;
   if (name !== undefined)
@@ -142,7 +146,7 @@ function noteRestored(
 
 /**
  * At the start, brings the state machine to the state that the log begins with: by its snapshot,
- * or as `store-rule.ts` decides for a machine with its own store.
+ * or as `machine-store/store-rule.ts` decides for a machine with its own store.
  *
  * @param tryReplay gives the machine the entries from its index up to the base
  * @throws WAL_CORRUPT, APPLY_FAILED

@@ -17,10 +17,10 @@ import {
   storedName,
 } from '../../shared/index.ts';
 import { stopPartition } from '../failure.ts';
+import { hasLastingStore } from '../machine-store/uncertain-store.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { enqueueUnit } from '../units/queue.ts';
-import { hasLastingStore } from './own-store.ts';
 
 /** Snapshots that are checked at a time. */
 const checksMax = 32;

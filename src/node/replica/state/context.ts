@@ -88,7 +88,7 @@ interface CrashReports {
   count: number;
 }
 
-/** @owner replica/store-troubles */
+/** @owner replica/machine-store */
 interface Stores {
   /** The partitions that have a `trouble`. */
   readonly troubledPartitions: Set<Partition>;

@@ -45,15 +45,22 @@ export interface Snapshots {
   /** Resolves when no received snapshot is being written. Never rejects. */
   pendingReceive: Promise<void>;
   search: LogSearch | undefined;
-  /** What the metadata says of the machine's own store (`metaKeys.ownStore`); may be empty. */
+  /**
+   * What the metadata says of the machine's own store (`metaKeys.ownStore`); may be empty.
+   * @owner replica/machine-store
+   */
   storeNote: string;
-  /** Defined if a recovery has lost entries that the machine's own store may have. */
+  /**
+   * Defined if a recovery has lost entries that the machine's own store may have.
+   * @owner replica/machine-store
+   */
   recoveredStore: RecoveredStore | undefined;
   /** No state that the machine's own store had before its last restore has a higher index. */
   formerStoreIndex: LogIndex;
   /**
    * Set until the last entry of the machine's own store is known to be committed: its index as the
    * store reports it, and in the stored log.
+   * @owner replica/machine-store
    */
   storeAhead: { readonly index: LogIndex; readonly logIndex: LogIndex } | undefined;
 }

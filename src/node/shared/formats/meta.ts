@@ -57,7 +57,7 @@ export const metaKeys = {
   restoredCheckpoint: 'restored-checkpoint-',
   /**
    * With a partition's id after it, as UTF-8: `refused` or the name of a snapshot, and the index at
-   * which the machine's own store is refused, or has that snapshot (`snapshots/own-store.ts`).
+   * which the machine's own store is refused, or has that snapshot (`uncertain-store.ts`).
    */
   ownStore: 'own-store-',
   /** With a partition's id after it: its first store after a recovery (`recovered-store.ts`). */

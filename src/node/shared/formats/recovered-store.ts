@@ -1,5 +1,5 @@
 // What a first member of a recovered cluster stores about a machine's own store that may have
-// entries which the recovery has lost (`replica/snapshots/recovered-store.ts`).
+// entries which the recovery has lost (`replica/machine-store/recovered-store.ts`).
 
 import { type Codec, choice, record, whole } from '../../../base/codec.ts';
 import type { LogIndex } from '../../../raft/types.ts';

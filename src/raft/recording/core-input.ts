@@ -3,6 +3,7 @@
 // replays consist of these inputs, so a verb without a kind cannot be recorded; a test compares the
 // two lists.
 
+import type { LogIndex, ReplicaId } from '../types.ts';
 import type {
   EntryRun,
   HollowInstallSnapshot,
@@ -10,7 +11,6 @@ import type {
   HollowSnapshot,
   ProposedRun,
 } from './hollow.ts';
-import type { LogIndex, ReplicaId } from './types.ts';
 
 export type CoreInput =
   | { readonly kind: PlainVerb }

@@ -2,16 +2,16 @@
 // answers. The core is deterministic, so it must make the same decisions and end in the same state,
 // even if an input breaks an invariant.
 
-import { asError } from '../base/thrown.ts';
+import { asError } from '../../base/thrown.ts';
+import type { Raft } from '../raft.ts';
+import type { RaftConfig, RaftState } from '../state.ts';
+import type { TraceEvent } from '../trace.ts';
+import { emptyConfState, emptyHardState } from '../types.ts';
 import type { CoreAnswer, CoreInput } from './core-input.ts';
 import { coreStateOf, differencesOf, restoreCore } from './core-state.ts';
 import { entriesOf, filledSnapshot } from './hollow.ts';
 import { perform } from './perform.ts';
-import type { Raft } from './raft.ts';
 import type { CoreRecord, RecordedStep } from './recording-reader.ts';
-import type { RaftConfig, RaftState } from './state.ts';
-import type { TraceEvent } from './trace.ts';
-import { emptyConfState, emptyHardState } from './types.ts';
 
 /** One replayed input. */
 export interface ReplayedStep {

@@ -5,7 +5,7 @@
 //   --------------------------------------------------  -------------------------------------------
 //   is not empty, may have given ranges, has no log     refused
 //   has the index at which it was refused before        refused
-//   may have the state that a restore has replaced      `restore` (`own-store.ts`)
+//   may have the state that a restore has replaced      `restore` (`uncertain-store.ts`)
 //   is behind the base, which has a snapshot            `restore`
 //   is behind the base, and the log has what it lacks   `replay`
 //   is behind the base otherwise                        `rebuild` from a peer, or else refused
@@ -27,8 +27,8 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { scheduleTurn } from '../turns.ts';
 import { pauseApplying } from '../units/stages.ts';
-import { isRestoreDurable, isStoreUncertain, noteStore } from './own-store.ts';
 import { awaitAgreedStore, noteRecoveredStore } from './recovered-store.ts';
+import { isRestoreDurable, isStoreUncertain, noteStore } from './uncertain-store.ts';
 
 /** A store, and the log as it was before the store was asked. */
 export interface FoundStore {
@@ -89,6 +89,11 @@ function wayOf(replicas: Replicas, partition: Partition, found: FoundStore): Way
     throw refuse(replicas, partition, index);
   snapshots.storeAhead = { index, logIndex };
   return 'keep';
+}
+
+/** For a store whose state a snapshot replaces: nothing remains to be decided. */
+export function forgetStoreAhead({ snapshots }: Partition): void {
+  snapshots.storeAhead = undefined;
 }
 
 /**

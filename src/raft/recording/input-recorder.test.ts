@@ -4,17 +4,17 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import { type ClusterOptions, newCluster, stateOf } from '../../test/support/core-cluster.ts';
-import { must } from '../base/assert.ts';
-import { type ConfChange, ConfChangeKind, encodeConfChange, Transition } from './conf-change.ts';
+import { type ClusterOptions, newCluster, stateOf } from '../../../test/support/core-cluster.ts';
+import { must } from '../../base/assert.ts';
+import { type ConfChange, ConfChangeKind, encodeConfChange, Transition } from '../conf-change.ts';
+import * as raft from '../raft.ts';
+import { EntryKind, emptyConfState, type Message, proposedEntry } from '../types.ts';
 import type { CoreInput } from './core-input.ts';
 import { describeInput } from './describe.ts';
 import { type EntryRun, type HollowMessage, hexOf } from './hollow.ts';
 import type { Raft, Recording } from './input-recorder.ts';
 import { perform } from './perform.ts';
-import * as raft from './raft.ts';
 import { recordOf } from './recording-reader.ts';
-import { EntryKind, emptyConfState, type Message, proposedEntry } from './types.ts';
 
 const { propose, step, takeReady, tick } = raft;
 

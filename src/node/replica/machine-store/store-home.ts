@@ -1,27 +1,27 @@
 // Tells the stores that a node opens for its state machines which log they belong to, and closes
-// them. `replica/snapshots/store-rule.ts` decides whether a store fits its log.
+// them. `store-rule.ts` decides whether a store fits its log.
 
-import { invalidOption } from '../base/errors.ts';
-import type { Clock } from '../ports/clock.ts';
-import type { StoreHome } from '../services/instance.ts';
-import type { Layers } from './layers.ts';
-import { isFirstMember } from './replica/index.ts';
-import { replacedNonces } from './shared/index.ts';
+import { invalidOption } from '../../../base/errors.ts';
+import type { Clock } from '../../../ports/clock.ts';
+import type { StoreHome } from '../../../services/instance.ts';
+import { replacedNonces } from '../../shared/index.ts';
+import type { Replicas } from '../state/context.ts';
+import { isFirstMember } from './store-rule.ts';
 
 /**
  * Tells the stores which logs they may belong to. A log is identified by the nonce of its
  * data directory. There may be several, because a recovery may give a member another's store.
  */
-export function noteLogIds(layers: Layers): void {
-  const { genesis, roster } = layers.cluster;
-  layers.settings.storeHome.peerLogIds = [
+export function noteLogIds(replicas: Replicas): void {
+  const { genesis, roster } = replicas.cluster;
+  replicas.settings.storeHome.peerLogIds = [
     ...genesis.admissions.values(),
     ...roster.members,
   ].flatMap(({ nonce }) => nonce ?? []);
-  const ownNonce = genesis.admissions.get(layers.settings.nodeId)?.nonce ?? '';
-  layers.settings.storeHome.logIds.push(
+  const ownNonce = genesis.admissions.get(replicas.settings.nodeId)?.nonce ?? '';
+  replicas.settings.storeHome.logIds.push(
     ownNonce,
-    ...(isFirstMember(layers.replicas) ? replacedNonces(genesis) : []),
+    ...(isFirstMember(replicas) ? replacedNonces(genesis) : []),
   );
 }
 

@@ -19,8 +19,8 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { type StoreHome, storeFileName } from '../../../services/instance.ts';
 import { lockStore, lockStoreForReading } from '../../../wal/directory/store-lock.ts';
 import type { Replicas } from '../state/context.ts';
-import { storeNoteIn } from './own-store.ts';
 import { isRefusal } from './store-rule.ts';
+import { storeNoteIn } from './uncertain-store.ts';
 
 const deletedSuffix = '-deleted';
 

@@ -13,15 +13,15 @@ import {
   type Replica,
   replicaOf,
   settle,
-} from '../../test/support/core-cluster.ts';
-import { randomRun } from '../../test/support/core-schedule.ts';
-import { seedsOf } from '../../test/support/test-size.ts';
-import { must } from '../base/assert.ts';
+} from '../../../test/support/core-cluster.ts';
+import { randomRun } from '../../../test/support/core-schedule.ts';
+import { seedsOf } from '../../../test/support/test-size.ts';
+import { must } from '../../base/assert.ts';
+import { reportUnreachable, step, tick } from '../raft.ts';
+import type { TraceEvent } from '../trace.ts';
 import { describeEvent } from './describe.ts';
-import { reportUnreachable, step, tick } from './raft.ts';
 import { type CoreRecord, recordOf } from './recording-reader.ts';
 import { replay } from './replay.ts';
-import type { TraceEvent } from './trace.ts';
 
 const seeds = seedsOf(4, 1_000);
 const stepsBetweenChecks = 200;

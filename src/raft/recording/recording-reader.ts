@@ -1,7 +1,8 @@
 // Reads a recording that `input-recorder.ts` wrote: the initial state, every input since then with
 // the answers that the core got while handling it, and the current state, as plain JSON values.
 
-import { assert, must } from '../base/assert.ts';
+import { assert, must } from '../../base/assert.ts';
+import type { ReplicaId, Term } from '../types.ts';
 import type { CoreAnswer, CoreInput } from './core-input.ts';
 import { type CoreConfig, type CoreState, coreConfigOf, coreStateOf } from './core-state.ts';
 import type { EntryRun, HollowMessage, ProposedRun } from './hollow.ts';
@@ -18,7 +19,6 @@ import {
   type Recording,
   type Segment,
 } from './input-recorder.ts';
-import type { ReplicaId, Term } from './types.ts';
 
 /** One input, and the answers that the core got while handling it. */
 export interface RecordedStep {

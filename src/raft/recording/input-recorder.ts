@@ -5,11 +5,8 @@
 // begins with a copy of the state and can be replayed from there. When the newer one is full, the
 // older one is dropped. `recording-reader.ts` reads this format.
 
-import { must } from '../base/assert.ts';
-import type { CoreAnswer, CoreInput } from './core-input.ts';
-import { type CoreCopy, copyCore } from './core-state.ts';
-import { hexOf, hollowMessage, hollowSnapshot, runsOf } from './hollow.ts';
-import type { RaftState } from './state.ts';
+import { must } from '../../base/assert.ts';
+import type { RaftState } from '../state.ts';
 import {
   type AppendEntries,
   type AppendEntriesResponse,
@@ -25,7 +22,10 @@ import {
   type StorageAppended,
   type StorageApplied,
   type Term,
-} from './types.ts';
+} from '../types.ts';
+import type { CoreAnswer, CoreInput } from './core-input.ts';
+import { type CoreCopy, copyCore } from './core-state.ts';
+import { hexOf, hollowMessage, hollowSnapshot, runsOf } from './hollow.ts';
 
 /** The low bits of the first word of an input or an answer. The high bits hold a small number. */
 export const Code = {

@@ -1,15 +1,17 @@
 // Describes a core's inputs, answers and events in one line each, for the reader of a replay. Of
 // payloads only the size is known.
 
-import { unreachable } from '../base/assert.ts';
-import { MalformedBytesError } from '../base/bytes.ts';
+import { unreachable } from '../../base/assert.ts';
+import { MalformedBytesError } from '../../base/bytes.ts';
 import {
   type ConfChange,
   ConfChangeKind,
   decodeConfChange,
   isLeaveJoint,
   Transition,
-} from './conf-change.ts';
+} from '../conf-change.ts';
+import type { TraceEvent } from '../trace.ts';
+import type { ConfState, ReplicaId } from '../types.ts';
 import type { CoreAnswer, CoreInput } from './core-input.ts';
 import {
   bytesOf,
@@ -20,8 +22,6 @@ import {
   type ProposedRun,
 } from './hollow.ts';
 import type { CoreChange, CoreField } from './replay.ts';
-import type { TraceEvent } from './trace.ts';
-import type { ConfState, ReplicaId } from './types.ts';
 
 /** The name of a replica. */
 export type NameOf = (id: ReplicaId) => string;

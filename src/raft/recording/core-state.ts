@@ -3,8 +3,14 @@
 // the state, so that a new field of the state does not compile until it is copied and restored
 // here. Crash reports store these copies, so the fields that are marked as unused stay.
 
-import { assert } from '../base/assert.ts';
-import { LazyMap } from '../base/lazy-collections.ts';
+import { assert } from '../../base/assert.ts';
+import { LazyMap } from '../../base/lazy-collections.ts';
+import { addInflight, type Inflights, newInflights } from '../inflights.ts';
+import type { RaftLog } from '../log.ts';
+import type { Progress } from '../progress.ts';
+import type { ReadIndexState } from '../read-index-state.ts';
+import type { RaftConfig, RaftState } from '../state.ts';
+import { type Entry, type PeerMessage, payloadBytesOf, type ReplicaId } from '../types.ts';
 import {
   type EntryRun,
   entriesOf,
@@ -16,12 +22,6 @@ import {
   hollowSnapshot,
   runsOf,
 } from './hollow.ts';
-import { addInflight, type Inflights, newInflights } from './inflights.ts';
-import type { RaftLog } from './log.ts';
-import type { Progress } from './progress.ts';
-import type { ReadIndexState } from './read-index-state.ts';
-import type { RaftConfig, RaftState } from './state.ts';
-import { type Entry, type PeerMessage, payloadBytesOf, type ReplicaId } from './types.ts';
 
 /** The options of a core that are plain JSON values. */
 export type CoreConfig = Omit<RaftConfig, 'initial' | 'storage' | 'random' | 'trace'> & {

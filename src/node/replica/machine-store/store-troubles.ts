@@ -3,22 +3,22 @@
 // If the store is unusable, the replica skips the entries of the machine and leaves its callers to
 // the leader, until a copy replaces its state (`api/divergence/automatic-rebuild.ts`).
 
-import { KommanderError } from '../../base/errors.ts';
-import type { PartitionId } from '../../ports/wal.ts';
-import type { StoreTrouble } from '../../services/instance.ts';
-import { stopPartition } from './failure.ts';
-import { tryTransfer } from './leadership/handing-over.ts';
-import { observeMassEvent } from './mass-events.ts';
-import { isLeading } from './replicas.ts';
-import type { Replicas } from './state/context.ts';
+import { KommanderError } from '../../../base/errors.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { StoreTrouble } from '../../../services/instance.ts';
+import { stopPartition } from '../failure.ts';
+import { tryTransfer } from '../leadership/handing-over.ts';
+import { observeMassEvent } from '../mass-events.ts';
+import { isLeading } from '../replicas.ts';
+import type { Replicas } from '../state/context.ts';
 import {
   hasOtherVoter,
   isDamaged,
   isLocked,
   isUnusable,
   type Partition,
-} from './state/partition.ts';
-import { markDirty } from './turns.ts';
+} from '../state/partition.ts';
+import { markDirty } from '../turns.ts';
 
 const events = {
   unusable: { level: 'error', name: 'database-damaged' },

@@ -1,25 +1,25 @@
 // Runs the life of a raw machine's store (`openReplicaStore`): opens it before the machine is first
 // used, closes it with the node, and deletes it when its replica has left. This happens in the
-// thread of the machine. `replica/snapshots/store-files.ts` has the layout of the directories.
+// thread of the machine. `store-files.ts` has the layout of the directories.
 
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { assert } from '../base/assert.ts';
-import { invalidOption, isKommanderError, KommanderError } from '../base/errors.ts';
-import { messageOf } from '../base/thrown.ts';
-import { discardPath } from '../ports/file-system.ts';
-import type { StateMachine } from '../ports/state-machine.ts';
-import type { PartitionId } from '../ports/wal.ts';
-import { checkStateDirectory, waitAtMost } from './own-stores.ts';
+import { assert } from '../../../base/assert.ts';
+import { invalidOption, isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { messageOf } from '../../../base/thrown.ts';
+import { discardPath } from '../../../ports/file-system.ts';
+import type { StateMachine } from '../../../ports/state-machine.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { NodeSettings } from '../../shared/index.ts';
 import {
   claimStoreFolder,
   isForeignFolder,
   lockStoreFolder,
   removeStoreFolder,
   storeFolderOf,
-} from './replica/index.ts';
-import type { NodeSettings } from './shared/index.ts';
+} from './store-files.ts';
+import { checkStateDirectory, waitAtMost } from './store-home.ts';
 
 /** The store is closed after this time even if a call of its machine has not ended. */
 export const runningCallsMsMax = 10_000;

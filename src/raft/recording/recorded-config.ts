@@ -1,10 +1,10 @@
 // Records the random numbers and the store's answers that a core gets.
 
-import type { Random } from '../base/random.ts';
+import type { Random } from '../../base/random.ts';
+import type { LogStorage } from '../log.ts';
+import type { RaftConfig } from '../state.ts';
+import type { Entry, LogIndex, Snapshot } from '../types.ts';
 import { type Recording, recordDrawn, recordEntries, recordSnapshot } from './input-recorder.ts';
-import type { LogStorage } from './log.ts';
-import type { RaftConfig } from './state.ts';
-import type { Entry, LogIndex, Snapshot } from './types.ts';
 
 /** The same options, but random numbers and the store's answers are recorded. */
 export function recordedConfig(recording: Recording, config: RaftConfig): RaftConfig {

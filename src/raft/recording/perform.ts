@@ -1,15 +1,7 @@
 // Replays recorded inputs (`core-input.ts`) on a Raft core, by calling the verb (the function of
 // `raft.ts`) that each one names.
 
-import { decodeConfChange } from './conf-change.ts';
-import type { CoreInput, PlainVerb } from './core-input.ts';
-import {
-  bytesOf,
-  filledInstallSnapshot,
-  filledMessage,
-  filledSnapshot,
-  proposedEntriesOf,
-} from './hollow.ts';
+import { decodeConfChange } from '../conf-change.ts';
 import {
   advance,
   applyConfChange,
@@ -41,7 +33,15 @@ import {
   tick,
   transferLeadership,
   trimLog,
-} from './raft.ts';
+} from '../raft.ts';
+import type { CoreInput, PlainVerb } from './core-input.ts';
+import {
+  bytesOf,
+  filledInstallSnapshot,
+  filledMessage,
+  filledSnapshot,
+  proposedEntriesOf,
+} from './hollow.ts';
 
 const plainVerbs: Readonly<Record<PlainVerb, (raft: Raft) => unknown>> = {
   tick,

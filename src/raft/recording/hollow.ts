@@ -4,7 +4,7 @@
 // configuration changes, so those are kept, as hexadecimal text. Snapshots are kept without the
 // state of the state machine.
 
-import { assert } from '../base/assert.ts';
+import { assert } from '../../base/assert.ts';
 import {
   type AppendEntries,
   type Entry,
@@ -16,7 +16,7 @@ import {
   proposedEntry,
   type Snapshot,
   type Term,
-} from './types.ts';
+} from '../types.ts';
 
 /** `count` proposed entries with `bytes` of payload each, or one configuration change. */
 export interface ProposedRun {
