@@ -54,7 +54,7 @@ export function adoptMap(control: Control, map: PartitionMap): void {
     const { voters } = partition.raft.confState;
     if (
       partition.stopError === undefined &&
-      chooseSuccessor(replicas, voters, partitionId) === partition.raft.id
+      chooseSuccessor(replicas, partition, voters, partitionId) === partition.raft.id
     )
       campaignEagerly(replicas, partition);
   }

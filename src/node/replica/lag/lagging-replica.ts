@@ -2,7 +2,7 @@
 // index the calls that stay here must wait for. `surveys.ts` decides whether a replica lags: it
 // does if it has not applied what a peer had applied an election timeout earlier.
 
-import { type LogIndex, type PeerMessage, Role } from '../../../raft/types.ts';
+import { type LogIndex, type PeerMessage, type ReplicaId, Role } from '../../../raft/types.ts';
 import { takesCalls } from '../../peers/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import { hearsLeader, leaderNode } from '../replicas.ts';
@@ -105,6 +105,19 @@ export function notePeerPositions({ raft, lag }: Partition): void {
     lag.peerIndexes ??= new Map();
     lag.peerIndexes.set(id, Math.min(matchIndex, raft.log.commitIndex));
   }
+}
+
+/** Notes on the leader that a follower has not applied its log (`unready-peers.ts`). */
+export function noteUnready({ lag, node }: Replicas, partition: Partition, id: ReplicaId): void {
+  if (partition.raft.role !== Role.leader) return;
+  const peer = lag.unreadyPeers.get(id) ?? {
+    neededIndexes: new Map(),
+    notedTick: 0,
+    isAsked: false,
+  };
+  lag.unreadyPeers.set(id, peer);
+  peer.neededIndexes.set(partition.id, partition.applyState.lastApplied);
+  peer.notedTick = node.tickCount;
 }
 
 /**

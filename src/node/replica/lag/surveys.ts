@@ -30,7 +30,7 @@ import { isLagging } from '../state/lag.ts';
 import { hasSoundState, isRunning, type Partition } from '../state/partition.ts';
 import { isSwitching } from '../state/services/steps.ts';
 import type { PulseExchange } from '../state/sleep.ts';
-import { cannotStore, committedIndex, notePeerPositions } from './lagging-replica.ts';
+import { cannotStore, committedIndex, notePeerPositions, noteUnready } from './lagging-replica.ts';
 import { compareSpeeds, needsComparison } from './speeds.ts';
 
 export const lagLimits = {
@@ -67,9 +67,11 @@ export const progressTopic: Topic<readonly PartitionId[], Progress, Replicas> = 
     hasLastingLag: flag,
   }),
   isReadOnly: true,
-  answer: (replicas, partitionIds) => ({
+  answer: (replicas, partitionIds, from) => ({
     appliedIndexes: partitionIds.map((id) => {
       const partition = replicas.partitions.get(id);
+      // A follower asks only about the partitions in which it is a suspect.
+      if (partition) noteUnready(replicas, partition, replicas.peers.replicaIds.get(from) ?? 0);
       return partition && hasSoundState(partition) ? partition.applyState.lastApplied : 0;
     }),
     canStore: !cannotStore(replicas),

@@ -38,7 +38,7 @@ export function tryHandOverAtOnce(replicas: Replicas, partition: Partition): boo
     const { state, nextIndex, matchIndex } = must(raft.progress.get(id), 'voters are members');
     return state === 'replicate' ? nextIndex - 1 : matchIndex;
   });
-  const successor = chooseSuccessor(replicas, candidates);
+  const successor = chooseSuccessor(replicas, partition, candidates);
   if (successor === undefined) return false;
   const peer = must(replicas.peers.nodeIds.get(successor), 'the successor has a node');
   tellIfLastResort(replicas, partition, successor);

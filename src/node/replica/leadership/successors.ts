@@ -1,5 +1,6 @@
 // Chooses who leads next, whatever the reason for the change. The caller knows which voters are
-// fit for its reason, and `electionPriority` decides among those.
+// fit for its reason. Of those, the ones that can answer at once come first, and then
+// `electionPriority` decides.
 
 import type { NodeId } from '../../../ports/transport.ts';
 import { successors } from '../../../raft/raft.ts';
@@ -9,28 +10,38 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 
 /**
- * The first candidate with the highest priority. One whose priority is unknown ranks with the best.
+ * The first candidate with the highest priority, among those that have applied the log if there are
+ * any. One whose priority is unknown ranks with the best.
  *
  * @param spread different numbers choose different candidates of the highest priority
  */
 export function chooseSuccessor(
   replicas: Replicas,
+  partition: Partition,
   candidates: readonly ReplicaId[],
   spread = 0,
 ): ReplicaId | undefined {
-  const highest = Math.max(...candidates.map((id) => priorityOf(replicas, id) ?? 1));
-  const best = candidates.filter((id) => (priorityOf(replicas, id) ?? highest) === highest);
+  const ready = candidates.filter((id) => !isUnready(replicas, partition, id));
+  const fit = ready.length > 0 ? ready : candidates;
+  const highest = Math.max(...fit.map((id) => priorityOf(replicas, id) ?? 1));
+  const best = fit.filter((id) => (priorityOf(replicas, id) ?? highest) === highest);
   return best[spread % best.length];
+}
+
+/** Whether this leader knows that a follower has yet to restore a snapshot or apply the log. */
+export function isUnready({ lag }: Replicas, partition: Partition, id: ReplicaId): boolean {
+  return lag.unreadyPeers.get(id)?.neededIndexes.has(partition.id) === true;
 }
 
 /** `chooseSuccessor` for callers that know the candidates by their nodes. */
 export function chooseSuccessorNode(
   replicas: Replicas,
+  partition: Partition,
   candidates: readonly NodeId[],
   spread = 0,
 ): NodeId | undefined {
   const ids = candidates.flatMap((nodeId) => replicas.peers.replicaIds.get(nodeId) ?? []);
-  return replicas.peers.nodeIds.get(chooseSuccessor(replicas, ids, spread) ?? 0);
+  return replicas.peers.nodeIds.get(chooseSuccessor(replicas, partition, ids, spread) ?? 0);
 }
 
 /**
@@ -40,7 +51,7 @@ export function chooseSuccessorNode(
 export function transferCandidates(replicas: Replicas, partition: Partition): ReplicaId[] {
   const { raft } = partition;
   const active = successors(raft);
-  const best = chooseSuccessor(replicas, answeringVoters(replicas, partition));
+  const best = chooseSuccessor(replicas, partition, answeringVoters(replicas, partition));
   if (best === undefined || !active.includes(best)) return [];
   const prompt = active.filter((id) => raft.progress.get(id)?.state !== 'snapshot');
   return prompt.length > 0 ? prompt : active;

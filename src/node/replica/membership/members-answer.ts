@@ -23,6 +23,7 @@ import type { ReadResult, WaitLimits } from '../../shared/index.ts';
 import { Wait } from '../../shared/index.ts';
 import { notLeader } from '../leadership/errors.ts';
 import { tellIfLastResort } from '../leadership/last-resort.ts';
+import { answeringVoters, chooseSuccessor, isUnready } from '../leadership/successors.ts';
 import { submitRead } from '../reads/reads.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -109,8 +110,13 @@ function performRequest(
   { checksSettled, successor }: MembersRequest,
 ): void {
   const { raft, membership } = partition;
-  const transferee = successor === undefined ? undefined : replicas.peers.replicaIds.get(successor);
-  if (transferee !== undefined) {
+  const named = successor === undefined ? undefined : replicas.peers.replicaIds.get(successor);
+  if (named !== undefined) {
+    // Only the leader knows who is ready. If it chooses a voter that must not lead either, the
+    // caller asks that one in turn.
+    const isReady = (id: ReplicaId): boolean => !isUnready(replicas, partition, id);
+    const others = isReady(named) ? [] : answeringVoters(replicas, partition).filter(isReady);
+    const transferee = chooseSuccessor(replicas, partition, others) ?? named;
     tellIfLastResort(replicas, partition, transferee);
     transferLeadership(raft, transferee);
   }

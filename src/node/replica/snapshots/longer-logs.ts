@@ -66,7 +66,7 @@ async function handOver(
   const { fromIndex: missingIndex, term } = search;
   let untried = await votersWith(replicas, partition, missingIndex);
   while (untried.length > 0) {
-    const successor = chooseSuccessor(replicas, untried);
+    const successor = chooseSuccessor(replicas, partition, untried);
     untried = untried.filter((id) => id !== successor);
     const to = replicas.peers.nodeIds.get(successor ?? 0);
     if (to === undefined) continue;

@@ -3,6 +3,7 @@
 // survey asks the peers for their applied indexes. An election timeout later comes the verdict: a
 // replica lags if it has still not reached the highest of those indexes.
 
+import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
 
 export interface Lag {
@@ -84,8 +85,18 @@ export interface LoopLag {
   staysUntilMs: number;
 }
 
+/** A follower that has not applied the logs of partitions led here (`lag/unready-peers.ts`). */
+export interface UnreadyPeer {
+  /** What it must apply in each of them. */
+  readonly neededIndexes: Map<PartitionId, LogIndex>;
+  /** The last time that it was found unready. */
+  notedTick: number;
+  isAsked: boolean;
+}
+
 export interface NodeLag {
   readonly loop: LoopLag;
+  readonly unreadyPeers: Map<ReplicaId, UnreadyPeer>;
   /** The tick of the next survey; infinite while peers are being asked. */
   dueTick: number;
   /** Gives the verdicts of the last survey, once its answers have come. */
@@ -114,6 +125,7 @@ export function newNodeLag(): NodeLag {
       gaveWayAtMs: undefined,
       staysUntilMs: -Infinity,
     },
+    unreadyPeers: new Map(),
     dueTick: 0,
     applySurvey: undefined,
     hasPersistentLag: false,

@@ -1,0 +1,41 @@
+// Tells a leader which of its followers could not answer at once as its successor. Raft shows only
+// what a follower has stored, and a leader that stops has no time to ask. So the leader notes a
+// follower as unready when it sends it a snapshot, or when the follower's own survey (`surveys.ts`)
+// asks about the partition. It then asks until the follower has applied what it had itself.
+
+import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
+import { isLeading } from '../replicas.ts';
+import type { Replicas } from '../state/context.ts';
+import type { UnreadyPeer } from '../state/lag.ts';
+import type { Partition } from '../state/partition.ts';
+import { progressOf } from './surveys.ts';
+
+/** Called at every tick. A peer is asked at every tick after a note, and later once per timeout. */
+export function tickUnreadyPeers(replicas: Replicas): void {
+  const { lag, node, settings } = replicas;
+  for (const [id, peer] of lag.unreadyPeers) {
+    const ageTicks = node.tickCount - peer.notedTick;
+    const isDue = ageTicks < settings.electionTicks || ageTicks % settings.electionTicks === 0;
+    if (isDue && !peer.isAsked) void ask(replicas, id, peer);
+  }
+}
+
+/** Rejects only on a bug. */
+async function ask(replicas: Replicas, id: ReplicaId, peer: UnreadyPeer): Promise<void> {
+  const asked: [Partition, LogIndex][] = [];
+  for (const [partitionId, index] of peer.neededIndexes) {
+    const partition = replicas.partitions.get(partitionId);
+    if (partition?.raft.progress.has(id) && isLeading(replicas, partition))
+      asked.push([partition, index]);
+    else peer.neededIndexes.delete(partitionId);
+  }
+  if (asked.length === 0) return void replicas.lag.unreadyPeers.delete(id);
+  const exchange = replicas.quiescence.pulseExchanges.get(id);
+  if (exchange === undefined || exchange.state === 'down') return;
+  peer.isAsked = true;
+  const partitions = asked.map(([partition]) => partition);
+  const progress = await progressOf(replicas, exchange, partitions);
+  peer.isAsked = false;
+  for (const [at, [partition, index]] of asked.entries())
+    if ((progress?.appliedIndexes[at] ?? -1) >= index) peer.neededIndexes.delete(partition.id);
+}
