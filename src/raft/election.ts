@@ -170,12 +170,14 @@ function requestVote(state: RaftState, to: ReplicaId, term: Term, kind: Campaign
  */
 export function handleRequestVote(state: RaftState, message: RequestVote): void {
   const { from, term, preVote, commitIndex = 0, commitTerm = 0 } = message;
-  learnCommitted(state, { index: commitIndex, term: commitTerm });
+  learnCommitted(state, { index: commitIndex, term: commitTerm }, preVote ? term - 1 : term);
   const isFreeToVote = state.votedFor === undefined && state.leader === undefined;
   const isEarlyPreVote = preVote && term > state.currentTerm;
   const canVote = state.votedFor === from || isFreeToVote || isEarlyPreVote;
+  // A grant would teach our commit index, but only a refusal teaches our term.
+  const hidesTerm = preVote && !isEarlyPreVote && commitIndex < state.log.commitIndex;
   const position = { index: message.lastLogIndex, term: message.lastLogTerm };
-  if (!canVote || !isUpToDate(state.log, position)) {
+  if (!canVote || hidesTerm || !isUpToDate(state.log, position)) {
     sendVote(state, { to: from, term: state.currentTerm, preVote, rejected: true });
     return;
   }
@@ -217,7 +219,11 @@ function commitTermOf({ log }: RaftState): Term {
 
 /** Counts a vote of the current campaign. */
 export function handleRequestVoteResponse(state: RaftState, message: RequestVoteResponse): void {
-  learnCommitted(state, { index: message.commitIndex, term: message.commitTerm });
+  learnCommitted(
+    state,
+    { index: message.commitIndex, term: message.commitTerm },
+    state.currentTerm,
+  );
   const countingRole = message.preVote ? Role.preCandidate : Role.candidate;
   if (state.role !== countingRole) return;
   const voter = { index: message.lastLogIndex, term: message.lastLogTerm };
@@ -250,11 +256,15 @@ export function handleRequestVoteResponse(state: RaftState, message: RequestVote
  *
  * - It knows of its removal. The others do not, so they need its vote.
  * - It does not know of its promotion. The others do, so they need its vote.
+ *
+ * @param senderTerm a pre-vote raises no term, except here: a replica that knows of a commit must
+ *   not follow a leader from before that commit, whose log may lack the entry
  */
-function learnCommitted(state: RaftState, known: LogPosition): void {
+function learnCommitted(state: RaftState, known: LogPosition, senderTerm: Term): void {
   const { log } = state;
   if (state.role === Role.leader || known.index <= log.commitIndex) return;
   if (!matches(log, known)) return;
+  if (senderTerm > state.currentTerm) becomeFollower(state, senderTerm, undefined);
   commitTo(log, known.index);
   const isCampaigning = state.role !== Role.follower;
   // The newly committed entries may change the voters: campaign again when they are applied.

@@ -72,6 +72,11 @@ function noteCommitted(record: SafetyRecord, above: LogIndex, state: RaftState):
       record.chosen.set(index, { term, committedInTerm: currentTerm, payload: undefined });
     } else {
       assert(known.term === term, `State machine safety: two entries committed at ${index}`);
+      // Late acknowledgements let a deposed leader commit what its successor already has.
+      if (state.role === Role.leader && currentTerm < known.committedInTerm)
+        record.chosen.set(index, { ...known, committedInTerm: currentTerm });
+      // Otherwise the replica could follow a leader that lacks the entry.
+      else assert(known.committedInTerm <= currentTerm, `${index} was committed in a later term`);
     }
   }
   const boundary = record.chosen.get(log.compactedIndex);

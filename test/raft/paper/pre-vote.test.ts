@@ -3,6 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
+import { suspectLeader } from '../../../src/raft/election.ts';
 import { campaign } from '../../../src/raft/raft.ts';
 import {
   act,
@@ -21,7 +22,16 @@ import {
   tickOne,
   work,
 } from '../../support/core-cluster.ts';
-import { clusterWithLog, heartbeatOf, voteOf, voteRequestOf } from '../../support/core-messages.ts';
+import {
+  ackOf,
+  appendOf,
+  clusterWithLog,
+  entriesBehind,
+  giveLog,
+  heartbeatOf,
+  voteOf,
+  voteRequestOf,
+} from '../../support/core-messages.ts';
 
 const start = { index: 1, term: 1 };
 
@@ -157,4 +167,52 @@ describe('thesis 9.6', () => {
     settle(cluster);
     assert.deepEqual(leadersOf(cluster), [1]);
   });
+});
+
+// As in Figure 8, entry 2 is of term 2, the leader of term 3 has another entry there, and the leader
+// of term 4 has committed the first one. A replica that learns this must not follow term 3.
+describe('a pre-vote teaches a commit only together with the term', () => {
+  const committed = { index: 2, term: 2 };
+  const news = { commitIndex: committed.index, commitTerm: committed.term };
+
+  it('a replica that learns from a request acknowledges nothing to the deposed leader', () => {
+    const cluster = newCluster({ voters: [1, 2, 3, 4, 5], preVote: true });
+    giveLog(cluster, 1, [2], { term: 2 });
+    act(cluster, 1, suspectLeader);
+    const request = voteRequestOf({ from: 3, to: 1, term: 5 }, committed, { preVote: true });
+    deliver(cluster, { ...request, ...news });
+    const entries = entriesBehind(1, [3]);
+    deliver(cluster, appendOf({ from: 5, to: 1, term: 3 }, { previous: start, entries }));
+    while (work(cluster, 1));
+    assert.equal(stateOf(cluster, 1).log.commitIndex, 2);
+    assert.deepEqual(intercept(cluster, 'appendEntriesResponse'), [
+      ackOf({ from: 1, to: 5, term: 4 }, 0),
+    ]);
+    assert.equal(intercept(cluster, 'requestVoteResponse')[0]?.rejected, false);
+  });
+
+  it('a request that teaches nothing raises no term', () => {
+    const cluster = newCluster({ voters: [1, 2, 3, 4, 5], preVote: true });
+    giveLog(cluster, 1, [2], { term: 2, leaderCommit: 2 });
+    act(cluster, 1, suspectLeader);
+    const request = voteRequestOf({ from: 3, to: 1, term: 5 }, committed, { preVote: true });
+    deliver(cluster, { ...request, ...news });
+    assert.equal(stateOf(cluster, 1).currentTerm, 2);
+  });
+
+  for (const [commitIndex, rejected] of [
+    [1, true],
+    [2, false],
+  ] as const) {
+    it(`a voter in the requested term ${rejected ? 'refuses, and so names that term, if it has' : 'grants the pre-vote if it has no'} further commits`, () => {
+      const cluster = newCluster({ voters: [1, 2, 3, 4, 5], preVote: true });
+      giveLog(cluster, 1, [2], { term: 4, leaderCommit: 2 });
+      act(cluster, 1, suspectLeader);
+      const request = voteRequestOf({ from: 3, to: 1, term: 4 }, committed, { preVote: true });
+      deliver(cluster, { ...request, commitIndex, commitTerm: commitIndex });
+      while (work(cluster, 1));
+      const [response] = intercept(cluster, 'requestVoteResponse');
+      assert.deepEqual([response?.rejected, response?.term], [rejected, 4]);
+    });
+  }
 });
