@@ -75,6 +75,7 @@ test('a lost connection is reported to the cores of all partitions at once, and 
 
 test('a node that closes before its cluster has formed goes on closing when the last acceptance arrives', async () => {
   const { host } = await layersOf();
+  host.cluster.genesis.isComplete = false;
   enterState(host.node, 'closing');
   startParticipating(host.control);
   assert.equal(host.node.state, 'closing');

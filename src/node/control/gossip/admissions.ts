@@ -7,6 +7,7 @@
 // `genesis` holds the admissions and the bootstrap record (the initial members and partition map).
 // It `isComplete` once this node may take part in the cluster. `roster` is the membership.
 
+import { assert } from '../../../base/assert.ts';
 import { KommanderError } from '../../../base/errors.ts';
 import type { GenesisAcceptance, NodeId } from '../../../ports/transport.ts';
 import { isConnected, noteReadmitted, ownReplicaId } from '../../peers/index.ts';
@@ -85,6 +86,7 @@ export function storeMembers(control: Control): void {
  * this node was readmitted.
  */
 export function startParticipating(control: Control): void {
+  assert(!control.cluster.genesis.isComplete, 'a directory begins to take part only once');
   control.cluster.genesis.isComplete = true;
   control.cluster.genesis.listedBy?.clear();
   const clusterId = clusterIdOf(control.cluster.genesis);

@@ -6,7 +6,7 @@
 // A node repeats to each peer what that peer has listed, unless it knows better. So it suffices
 // that one node reaches all others.
 
-import { must } from '../../../base/assert.ts';
+import { assert, must } from '../../../base/assert.ts';
 import type { GenesisAcceptance, NodeId } from '../../../ports/transport.ts';
 import { unconfirmedMembers } from '../../peers/index.ts';
 import type { Control } from '../state/context.ts';
@@ -19,8 +19,9 @@ export function collectAcceptances(
   from: NodeId,
   acceptances: readonly GenesisAcceptance[],
 ): void {
-  const { genesis } = control.cluster;
+  const { genesis, roster } = control.cluster;
   const { admissions, record } = genesis;
+  assert(!genesis.isComplete && roster.version === 0, 'a cluster that exists is not formed again');
   const listed = new Map(acceptances.map(({ nodeId, ...admission }) => [nodeId, admission]));
   const own = must(listed.get(from), 'a sender lists its own directory');
   const isNewDirectory = admissions.get(from)?.nonce !== own.nonce;

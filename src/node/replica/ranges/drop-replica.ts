@@ -10,9 +10,9 @@
 // A base is the index and state at which a stored log begins. A log is dropped by storing a base
 // that has no state (`emptiedData`).
 
-import { must } from '../../../base/assert.ts';
+import { assert, must } from '../../../base/assert.ts';
 import { unknownPartition } from '../../../cluster/map-commands.ts';
-import { isRetired } from '../../../cluster/partition-map.ts';
+import { changeOf, isRetired } from '../../../cluster/partition-map.ts';
 import { termAt } from '../../../raft/log.ts';
 import { compactLog, leaveGroup } from '../../../raft/raft.ts';
 import { emptyConfState } from '../../../raft/types.ts';
@@ -75,7 +75,13 @@ export function isAtRest({ raft, applyState, snapshots, storage, retention }: Pa
  * must be at rest.
  */
 export function emptyReplica(replicas: Replicas, partition: Partition): void {
-  const { raft } = partition;
+  const { id, raft } = partition;
+  assert(id !== 0, 'every node keeps the system partition');
+  assert(isAtRest(partition), 'nothing uses a replica that is emptied');
+  assert(
+    changeOf(replicas.cluster.map, id) === undefined && !isNeededBySplit(replicas, partition),
+    'no split or merge needs a replica that is emptied',
+  );
   const { lastApplied: index } = partition.applyState;
   const term = must(termAt(raft.log, index), 'the log knows the term of an applied entry');
   leaveGroup(raft);
@@ -169,7 +175,9 @@ function isLogWantedByFeeds(replicas: Replicas, { retention, feedState }: Partit
 }
 
 function dropLog(replicas: Replicas, partition: Partition): void {
-  const { raft } = partition;
+  const { id, raft } = partition;
+  assert(isRetired(replicas.cluster.map, id), 'only the log of a retired partition is dropped');
+  assert(!replicas.partitions.has(id), 'a replica stops before its log is dropped');
   // A store cannot forget a partition, so an empty base remains.
   const base = {
     index: raft.log.lastIndex + 1,
