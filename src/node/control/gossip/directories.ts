@@ -24,7 +24,8 @@ export function speaksForMember(control: Control, from: NodeId, caller?: Caller)
   const peer = peers.table.get(from);
   if (peer === undefined || peer.unknownDirectory !== undefined) return false;
   if (!cluster.genesis.isComplete) return false;
-  if (directoryOf(control, from, caller) !== undefined) return isAdmitted(control, from, caller);
+  const nonce = directoryOf(control, from, caller);
+  if (nonce !== undefined) return nonce === cluster.genesis.admissions.get(from)?.nonce;
   // Generation 1 records no starts, and cannot be asked for its gossip.
   return peer.start === undefined && !awaitsFirstGossip(peers, from);
 }

@@ -18,7 +18,7 @@ import {
 } from '../../../replica/index.ts';
 import type { HandleOptions, ReadOptions } from '../../../shared/index.ts';
 import { nowMs, restMs, writeProbe } from '../../../shared/index.ts';
-import { earlyRefusal, writeOnce } from '../../sessions/pending-writes.ts';
+import { earlyRefusal, gatherWrite } from '../../sessions/pending-writes.ts';
 import type { Api } from '../../state/context.ts';
 import type { Destination, ResultHandler } from '../../state/sessions.ts';
 
@@ -26,7 +26,7 @@ export interface Direct {
   /** The error for a command that an overloaded partition is sure to refuse. */
   refusalOf(to: Destination, options: HandleOptions): Error | undefined;
   /**
-   * Writes the entry of a command exactly once. `data` must never change.
+   * Writes the entry of a command exactly once, after `refusalOf`. `data` must never change.
    * @param options of a write with `retry`; undefined for the defaults
    * @param ending converts the commit into the caller's result
    * @throws as `replicate`
@@ -71,7 +71,7 @@ export function directOf(api: Api): Direct {
         const write = libraryWrite(replicas, callType, data, options);
         checkRoom(replicas, partitionOf(replicas, to.partitionId), write);
         write.trace = probe.trace;
-        return writeOnce(api, write, to, probe, ending);
+        return gatherWrite(api, write, to, probe, ending);
       } catch (error) {
         probe.fail(error);
         throw error;
