@@ -258,7 +258,7 @@ export const seededBugs: readonly SeededBug[] = [
       {
         function: 'produceState',
         beside: 'takeDueSnapshot',
-        change: { condition: 'never', at: 2 },
+        change: { condition: 'never', at: 4 },
       },
     ],
   },

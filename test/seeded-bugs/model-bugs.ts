@@ -94,7 +94,30 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'ranges',
     model: 'sessions',
     seed: 1,
-    places: [{ function: 'halfOf', beside: 'absorb', change: { without: 'keep' } }],
+    places: [
+      {
+        function: 'halfOf',
+        beside: 'absorb',
+        change: { first: 'sessionTable = { ...newSessionTable(), open: sessionTable.open };' },
+      },
+    ],
+  },
+  {
+    id: 'halves-share-sessions',
+    says: 'The target of a split in memory gets the sessions of its source, and not a copy.',
+    profile: 'ranges',
+    model: 'sessions',
+    seed: 23,
+    places: [{ function: 'halfOf', beside: 'absorb', change: { condition: 'always' } }],
+  },
+  {
+    id: 'own-store-borrows',
+    says: 'Beside many sessions, a machine with a store of its own is split in memory.',
+    profile: 'ranges',
+    model: 'sessions',
+    seed: 1,
+    test: 'test/node/sessions/large-tables.test.ts',
+    places: [{ function: 'canBorrow', change: { condition: 'never', at: 4 } }],
   },
   {
     id: 'merge-drops-sessions',
@@ -102,7 +125,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'ranges',
     model: 'sessions',
     seed: 5,
-    places: [{ function: 'absorb', beside: 'halfOf', change: { without: 'keep' } }],
+    places: [{ function: 'absorb', beside: 'halfOf', change: { without: 'keep', at: 2 } }],
   },
   {
     id: 'late-repetition-is-new',
@@ -191,7 +214,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'ranges',
     model: 'tickets',
     seed: 5,
-    places: [{ function: 'halfOf', beside: 'absorb', change: { condition: 'always', at: 3 } }],
+    places: [{ function: 'halfOf', beside: 'absorb', change: { condition: 'always', at: 4 } }],
   },
   {
     id: 'merge-drops-tickets',

@@ -137,7 +137,7 @@ export interface NodeProcess {
  * yet answered. `changeAppended`: it leads, and has appended a change of the members.
  * `changeCommitted`: it has committed one, and no other replica knows yet. `joint`: it has entered
  * a joint configuration. `campaigning`: it has become a candidate. `sendingSnapshot`: it leads, and
- * announces a snapshot.
+ * announces a snapshot. `storingSessions`: it applies entries while it stores its session table.
  */
 export type FaultPoint =
   | 'campaigning'
@@ -149,6 +149,7 @@ export type FaultPoint =
   | 'changeAppended'
   | 'changeCommitted'
   | 'joint'
+  | 'storingSessions'
   | (typeof rangeMoments)[number];
 
 /**

@@ -104,6 +104,27 @@ test('the values are those of the moment at which they were asked for, as a snap
   assert.deepEqual([...values], expected);
 });
 
+test('a copy and its table do not see what is added to or deleted from the other', () => {
+  const [table, expected] = [tableOf(2 * pageRows + 1), tableOf(2 * pageRows + 1)];
+  for (const each of [table, expected]) {
+    each.set('k1', receiptOf('k1', 200));
+    for (let index = pageRows; index < 2 * pageRows; index++) each.delete(`k${index}`);
+  }
+  const copy = table.copy();
+  for (const [each, from] of [
+    [copy, 300],
+    [expected, 300],
+    [table, 600],
+  ] as const) {
+    each.delete(`k${from / 300}`);
+    for (let index = from; index < from + 2 * pageRows; index++)
+      each.addCompact(`k${index}`, receiptOf(`k${index}`, index));
+  }
+  assert.deepEqual([...copy.values()], [...expected.values()]);
+  assert.deepEqual([table.get('k1'), table.has('k300')], [receiptOf('k1', 200), false]);
+  for (const each of [table, copy]) each.checkInvariants();
+});
+
 test('the values up to an index include it', () => {
   const table = tableOf(2 * pageRows);
   table.set('k0', receiptOf('k0', pageRows + 1));

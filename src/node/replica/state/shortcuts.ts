@@ -46,6 +46,11 @@ export interface Thresholds {
    * After so many writes of a single entry in a row, a node assumes that writes come one by one.
    */
   readonly loneWritesMin: number;
+  /**
+   * Storing a session table with more sessions takes more than a few milliseconds, so entries are
+   * applied meanwhile. A merge adds an eighth of this number in each turn of the event loop.
+   */
+  readonly quickSessionsMax: number;
   /** A limit on the window of admission control, beside those that are measured. */
   readonly windowMax?: number;
 }
@@ -60,4 +65,5 @@ export const usualThresholds: Thresholds = {
   heldEntriesMin: 16,
   postponedEntriesMin: 128,
   loneWritesMin: 8,
+  quickSessionsMax: 8_192,
 };

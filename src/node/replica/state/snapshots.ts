@@ -23,6 +23,11 @@ export interface Snapshots {
   /** Settles when the snapshot in progress is stored or abandoned. */
   pendingSnapshot: Promise<void> | undefined;
   /**
+   * As `pendingSnapshot`, if entries would wait for that snapshot but for its large session table.
+   * The caller of `checkpoint` and the next checkpoint still wait for it.
+   */
+  pendingSessions: Promise<void> | undefined;
+  /**
    * Set while the machine prepares a snapshot (`_prepareSnapshot`): why that snapshot is wanted.
    */
   preparingFor: 'peer' | 'checkpoint' | undefined;
@@ -82,6 +87,7 @@ export function newSnapshots(latest: Snapshot | undefined): Snapshots {
     names: new LazySet(),
     pinnedNames: [],
     pendingSnapshot: undefined,
+    pendingSessions: undefined,
     preparingFor: undefined,
     isCheckpointDue: false,
     forPeerNotBeforeMs: 0,

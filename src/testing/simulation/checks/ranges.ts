@@ -158,6 +158,10 @@ export function checkRangeDeletion(
   );
   if (split === undefined || isRetired(map, split.targetId)) return;
   if ((host.durableView.partitions.get(split.targetId)?.base.index ?? 0) > 0) return;
+  // After a split in memory, `checkSplitKept` applies. A store of its own would forget for good.
+  const target = layers?.replicas.partitions.get(split.targetId);
+  const isInMemory = target !== undefined && layers?.replicas.ranges.splitSources.has(target);
+  if (isInMemory && !host.machineStores.has(sourceId)) return;
   world.violation ??= new ViolationError(
     'The target of a split is on disk before its source forgets the range',
     `${host.nodeId} has stored no state of partition ${split.targetId}`,

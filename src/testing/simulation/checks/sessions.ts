@@ -14,17 +14,35 @@ import {
 import type { LogIndex } from '../../../raft/types.ts';
 import { partitionRecord } from '../records/safety.ts';
 import { ViolationError } from '../records/violation.ts';
-import type { NodeProcess, World } from '../world.ts';
+import { announceFaultPoint, type NodeProcess, type World } from '../world.ts';
 
 /** The index at which each session table of one run was last checked. */
 const newCheckedIndexes = (): WeakMap<SessionTable, LogIndex> => new WeakMap();
 
+/** The writes of session tables in the background that have been announced in one run. */
+const newAnnouncedWrites = (): WeakSet<Promise<void>> => new WeakSet();
+
 /** The end of a run waits for sessions to expire only if `sessionMs` is at most this. */
 const awaitedSessionMsMax = 3_000;
 
+/** Announces the fault point `storingSessions`, once for each write. */
+export function noteSessionWrite(
+  world: World,
+  nodeProcess: NodeProcess,
+  partition: Partition,
+): void {
+  const { pendingSessions } = partition.snapshots;
+  if (pendingSessions === undefined || partOf(world, newAnnouncedWrites).has(pendingSessions))
+    return;
+  partOf(world, newAnnouncedWrites).add(pendingSessions);
+  announceFaultPoint(world, 'storingSessions', partition.id, nodeProcess);
+}
+
 /** @throws ViolationError */
 export function checkSessionTable(world: World, { host }: NodeProcess, partition: Partition): void {
-  const { id, sessionTable, applyState, raft } = partition;
+  const { id, sessionTable, applyState, raft, keyRange } = partition;
+  // A merge adds the sessions of its source in steps.
+  if (keyRange.isChanging) return;
   // A restore empties the session table before it reads the next one.
   if (applyState.lastApplied < raft.log.compactedIndex) return;
   const checkedIndexes = partOf(world, newCheckedIndexes);

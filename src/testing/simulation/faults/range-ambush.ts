@@ -1,6 +1,7 @@
 // The fault `ambush`: it starts a split, merge or move of replicas, waits for one chosen stage of
 // it (a "moment", see `rangeMoments` in `world.ts`), and injects a random fault there. These stages
-// last a few milliseconds, so faults at planned times would rarely hit them.
+// last a few milliseconds, so faults at planned times would rarely hit them. The same goes for
+// the write of a large session table, which a quarter of the ambushes take for their moment too.
 
 import type { Random } from '../../../base/random.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -40,10 +41,12 @@ const momentElections = 12;
 export function ambush(world: World, random: Random): void {
   const awaited = oneOf(random, rangeMoments);
   let skipCount = random.below(awaited === 'released' ? 1 : 4);
+  const awaitsSessions = skipCount === 3;
   const listener: MomentListener = (moment, partitionId, nodeId) => {
-    if (moment !== awaited || skipCount-- > 0) return;
+    const isAtOnce = awaitsSessions && moment === 'storingSessions';
+    if (!isAtOnce && (moment !== awaited || skipCount-- > 0)) return;
     world.faultPointListeners.delete(listener);
-    world.time.setTimer(random.unit() * oneOf(random, [0, 3, 30]), () => {
+    world.time.setTimer(isAtOnce ? 0 : random.unit() * oneOf(random, [0, 3, 30]), () => {
       if (areFaultsSuppressed(world)) return;
       const [name, strike] = oneOf(random, Object.entries(ambushFaults));
       world.log.record('ambush', { nodeId }, { moment, of: partitionId, name });

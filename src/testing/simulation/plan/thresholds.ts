@@ -14,6 +14,7 @@ const eagerValues: Readonly<Record<Exclude<keyof Thresholds, 'windowMax'>, reado
   heldEntriesMin: [1, 2, 16],
   postponedEntriesMin: [1, 4, 128],
   loneWritesMin: [0, 1, 8],
+  quickSessionsMax: [0, 0, 4, 16],
 };
 
 /** A third of the seeds keep the usual thresholds. */

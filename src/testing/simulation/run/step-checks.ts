@@ -20,7 +20,7 @@ import { Role } from '../../../raft/types.ts';
 import { checkFleetNode } from '../checks/fleet.ts';
 import { noteStage } from '../checks/range-stages.ts';
 import { checkMaps, checkSourceKept, checkSplitKept } from '../checks/ranges.ts';
-import { checkSessionTable } from '../checks/sessions.ts';
+import { checkSessionTable, noteSessionWrite } from '../checks/sessions.ts';
 import { checkSleep } from '../checks/sleep.ts';
 import { noteLogOnly } from '../processes/machines.ts';
 import {
@@ -104,6 +104,7 @@ function checkProcess(world: World, nodeProcess: NodeProcess): void {
     }
     if (isOpen) checkNode(nodeProcess, layers.replicas, partition);
     checkSessionTable(world, nodeProcess, partition);
+    noteSessionWrite(world, nodeProcess, partition);
     checkSleep(world, nodeProcess, partition);
     let watch = nodeProcess.watches.get(id);
     if (watch === undefined) {
