@@ -32,6 +32,37 @@ export async function runStepsYielding<Result>(steps: Steps<Result>): Promise<Re
   }
 }
 
+/** Visits the items, which must not change meanwhile. */
+export function* visitInSteps<Item>(items: Iterable<Item>, visit: (item: Item) => void): Steps {
+  let count = 0;
+  for (const item of items) {
+    visit(item);
+    if (++count % stepWork === 0) yield pause;
+  }
+}
+
+/** A stable merge sort, because `Array.sort` cannot pause. It consumes `items`. */
+export function* sortInSteps<Item>(
+  items: Item[],
+  isBefore: (one: Item, other: Item) => boolean,
+): Steps<Item[]> {
+  const { length } = items;
+  let [runs, merged] = [items, items.slice()];
+  for (let width = 1; width < length; width *= 2) {
+    for (let start = 0; start < length; start += 2 * width) {
+      const [middle, end] = [Math.min(start + width, length), Math.min(start + 2 * width, length)];
+      for (let at = start, left = start, right = middle; at < end; at++) {
+        const isRight =
+          left === middle || (right < end && isBefore(runs[right] as Item, runs[left] as Item));
+        merged[at] = runs[isRight ? right++ : left++] as Item;
+        if ((at + 1) % stepWork === 0) yield pause;
+      }
+    }
+    [runs, merged] = [merged, runs];
+  }
+  return runs;
+}
+
 /** The same steps without their bytes. */
 export function* withoutBytes<Result>(steps: Steps<Result>): Steps<Result> {
   for (;;) {
