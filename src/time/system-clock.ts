@@ -19,6 +19,14 @@ export const systemClock: Clock = {
   },
 };
 
+/** Timers that keep the process alive, for a wait during which nothing else may do so. */
+export const foregroundTimers: Pick<Clock, 'setTimer'> = {
+  setTimer(delayMs, callback) {
+    const timeout = setTimeout(callback, delayMs);
+    return { cancel: () => clearTimeout(timeout) };
+  },
+};
+
 function setTimer(delayMs: number, callback: () => void): Timer {
   assert(delayMs >= 0, 'a delay is not negative');
   assert(Number.isFinite(delayMs), 'a delay is finite');

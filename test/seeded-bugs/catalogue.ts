@@ -568,7 +568,7 @@ export const seededBugs: readonly SeededBug[] = [
     seed: 1,
     places: [
       {
-        function: 'withinElection',
+        function: 'sampleOrPending',
         change: {
           returns:
             "new Promise((done) => replicas.settings.clock.setTimer(100, () => done({ kind: 'pending' })))",

@@ -2,6 +2,7 @@
 // with the adapters that the options name. At the end it refuses new requests, answers pending
 // ones, hands leadership over and closes everything.
 
+import { waitAtMost } from '../../base/wait-unless.ts';
 import { write } from 'node:fs';
 import { must } from '../../base/assert.ts';
 import { ownGeneration } from '../../base/release.ts';
@@ -17,7 +18,7 @@ import {
   type Wal,
 } from '../../index.ts';
 import { announceReady, inputEnd } from '../../supervisor/index.ts';
-import { systemClock } from '../../time/system-clock.ts';
+import { foregroundTimers, systemClock } from '../../time/system-clock.ts';
 import { choiceEvent, chooseEngine, durableEngines, type EngineChoice } from '../../wal/durable.ts';
 import { memoryWal } from '../../wal/memory.ts';
 import { openServerApi, openServicesApi } from '../api.ts';
@@ -224,13 +225,13 @@ export async function runServe(
     const closed = opening.then((server) => server.close());
     // A start that waits for other nodes will not end by itself.
     const startMs = start.waitReason === undefined ? startMsMax : 0;
-    const isOrderly = await endsWithin(closed, isReady ? closeMsMax : startMs);
+    const isOrderly = await waitAtMost(foregroundTimers, isReady ? closeMsMax : startMs, closed);
     log.observer({ level: 'info', name: 'server-closed', fields: { isOrderly } });
     // A process that was never ready has acknowledged nothing, so it is no failure if it stops
     // abruptly, for example during a long restore.
     return isOrderly || !isReady ? 0 : 1;
   } finally {
-    await endsWithin(log.flush(), flushMsMax);
+    await waitAtMost(foregroundTimers, flushMsMax, log.flush());
   }
 }
 
@@ -309,17 +310,4 @@ export async function openWal(options: ServeOptions, observer: Observer): Promis
 
 function directoryOf({ data }: ServeOptions): string {
   return must(data, 'the options have a directory for a durable engine');
-}
-
-/** Whether `work` ended in time. @throws its error */
-async function endsWithin(work: Promise<void>, waitMs: number): Promise<boolean> {
-  let timer: NodeJS.Timeout | undefined;
-  const late = new Promise<boolean>((resolve) => {
-    timer = setTimeout(resolve, waitMs, false);
-  });
-  try {
-    return await Promise.race([work.then(() => true), late]);
-  } finally {
-    clearTimeout(timer);
-  }
 }

@@ -11,6 +11,7 @@
 // The runs end with the answer, or with `CannotMove` if this method does not work for the query.
 // Meanwhile, the query is reported to the node as slow.
 
+import { waitAtMost } from '../../base/wait-unless.ts';
 import { assert, must } from '../../base/assert.ts';
 import { sleep } from '../../base/sleep.ts';
 import { thresholds } from '../../base/thresholds.ts';
@@ -122,7 +123,7 @@ export class MovedQuery<Result> {
       if (stop.request === undefined) await (pausing ?? sleep(clock, 0));
       else {
         const fetching = this.#fetch(stop.request);
-        const isSoon = await this.#endsWithin(fetching, queryLimits.recheckMs);
+        const isSoon = await waitAtMost(clock, queryLimits.recheckMs, fetching);
         const recheck = isSoon ? undefined : await this.#recheck(fetching);
         if (recheck !== undefined && recheck.stop === undefined) return recheck.result;
         this.#addFetched(stop, await fetching);
@@ -202,20 +203,9 @@ export class MovedQuery<Result> {
     } catch (error) {
       if (!(error instanceof CannotMove) || job.limits.isUntimed !== true) throw error;
       const restMs = Math.max(0, guardLimits.blockingMs - queryLimits.recheckMs);
-      if (await this.#endsWithin(fetching, restMs)) throw error;
+      if (await waitAtMost(this.#runner.clock, restMs, fetching)) throw error;
       job.unmovable = error.reason;
       throw queryBlocks(job, error.reason);
-    }
-  }
-
-  /** @throws what the statement throws */
-  async #endsWithin(fetching: Promise<Fetched>, waitMs: number): Promise<boolean> {
-    const late = Promise.withResolvers<undefined>();
-    const timer = this.#runner.clock.setTimer(waitMs, () => late.resolve(undefined));
-    try {
-      return (await Promise.race([fetching, late.promise])) !== undefined;
-    } finally {
-      timer.cancel();
     }
   }
 

@@ -8,6 +8,7 @@
 // While there is no answer, the last addresses are used: whoever listens at an outdated address
 // still has to authenticate as the peer.
 
+import { waitAtMost } from '../../base/wait-unless.ts';
 import type { LookupAddress } from 'node:dns';
 import { isLoopbackHost } from '../../base/endpoint.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -58,7 +59,7 @@ export class HostNames {
       .then((addresses) => (name.lastAddresses = addresses))
       .finally(() => (name.search = undefined));
     if (name.lastAddresses === undefined) return await name.search;
-    await settledOrLate(name.search, patience);
+    await waitAtMost(patience.clock, patience.waitMs, Promise.allSettled([name.search]));
     return name.lastAddresses;
   }
 
@@ -79,7 +80,7 @@ export class HostNames {
     if (!isSlow || (isRetryDue && clock.monotonicMs() >= this.#reservedUntilMs)) {
       const endMs = clock.monotonicMs() + waitMs;
       while (this.#running !== undefined && clock.monotonicMs() < endMs)
-        await settledOrLate(this.#running, { clock, waitMs: endMs - clock.monotonicMs() });
+        await waitAtMost(clock, endMs - clock.monotonicMs(), Promise.allSettled([this.#running]));
       if (this.#running === undefined) return await this.#lookUpInSlot(name, clock);
     }
     const addresses = await this.#resolvers.askNameServers(host);
@@ -109,13 +110,3 @@ export class HostNames {
 
 /** Shared by all nodes of a thread, because they share the slots too. */
 export const hostNames: HostNames = new HostNames(systemResolvers);
-
-function settledOrLate(work: Promise<unknown>, { clock, waitMs }: Patience): Promise<void> {
-  return new Promise((resolve) => {
-    const timer = clock.setTimer(waitMs, resolve);
-    void Promise.allSettled([work]).then(() => {
-      timer.cancel();
-      resolve();
-    });
-  });
-}

@@ -2,6 +2,7 @@
 // used, closes it with the node, and deletes it when its replica has left. This happens in the
 // thread of the machine. `store-files.ts` has the layout of the directories.
 
+import { waitAtMost } from '../../../base/wait-unless.ts';
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -19,7 +20,7 @@ import {
   removeStoreFolder,
   storeFolderOf,
 } from './store-files.ts';
-import { checkStateDirectory, waitAtMost } from './store-home.ts';
+import { checkStateDirectory } from './store-home.ts';
 
 /** The store is closed after this time even if a call of its machine has not ended. */
 export const runningCallsMsMax = 10_000;

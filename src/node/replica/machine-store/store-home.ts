@@ -1,8 +1,8 @@
 // Tells the stores that a node opens for its state machines which log they belong to, and closes
 // them. `store-rule.ts` decides whether a store fits its log.
 
+import { waitAtMost } from '../../../base/wait-unless.ts';
 import { invalidOption } from '../../../base/errors.ts';
-import type { Clock } from '../../../ports/clock.ts';
 import type { StoreHome } from '../../../services/instance.ts';
 import { replacedNonces } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
@@ -47,19 +47,4 @@ export async function closeStores({ stores, clock }: StoreHome): Promise<void> {
     closingMsMax,
     Promise.allSettled([...stores].map((store) => store.close())),
   );
-}
-
-/** Waits at most `timeoutMs` for `work`, and throws its error. @returns whether it finished */
-export async function waitAtMost(
-  clock: Clock,
-  timeoutMs: number,
-  work: Promise<unknown>,
-): Promise<boolean> {
-  const { promise: timedOut, resolve } = Promise.withResolvers<boolean>();
-  const timer = clock.setTimer(timeoutMs, () => resolve(false));
-  try {
-    return await Promise.race([work.then(() => true), timedOut]);
-  } finally {
-    timer.cancel();
-  }
 }

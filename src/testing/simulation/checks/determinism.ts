@@ -2,8 +2,9 @@
 // the clock or on randomness, or a read that changes the state. The run itself reveals such a
 // mistake only by luck, as replicas that differ, and cannot name its cause.
 
+import { waitAtMost } from '../../../base/wait-unless.ts';
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
-import { systemClock } from '../../../time/system-clock.ts';
+import { foregroundTimers } from '../../../time/system-clock.ts';
 import { findChangingRead } from '../../determinism/changing-reads.ts';
 import { dependenceText, findDependence } from '../../determinism/dependence.ts';
 import { type Specimen, specimenOf } from '../../determinism/differences.ts';
@@ -24,23 +25,13 @@ export async function explainViolation(
   reads: readonly SeenRead[],
 ): Promise<ViolationError | undefined> {
   const { violation } = world;
-  const mistake = await withDisguises(() => withRealTimeout(findMistake(world, reads)));
+  const mistake = await withDisguises(async () => {
+    const finding = findMistake(world, reads);
+    return (await waitAtMost(foregroundTimers, realTimeoutMs, finding)) ? await finding : undefined;
+  });
   if (mistake === undefined || violation === undefined) return violation ?? mistake;
   const what = `${violation.message.slice(violation.rule.length + 2)}\n  ${mistake.message.slice(mistake.rule.length + 2)}`;
   return new ViolationError(violation.rule, what, violation.partitionId, violation.cause);
-}
-
-async function withRealTimeout<Value>(work: Promise<Value>): Promise<Value | undefined> {
-  const { promise: timedOut, resolve } = Promise.withResolvers<undefined>();
-  const timers = [
-    systemClock.setTimer(realTimeoutMs, () => resolve(undefined)),
-    systemClock.keepAlive?.(),
-  ];
-  try {
-    return await Promise.race([work, timedOut]);
-  } finally {
-    for (const timer of timers) timer?.cancel();
-  }
 }
 
 async function findMistake(

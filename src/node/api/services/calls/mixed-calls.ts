@@ -61,7 +61,7 @@ export async function prepareMixedVersionCall<Options extends CallOptions>(
     const { builds } = versions;
     if (builds !== undefined && version > builds.lastNumber)
       await awaitBuildOfVersion(access, callAtVersion, time);
-    if (builds !== undefined && (await access.firstCalls.hasWaited(callAtVersion, time))) continue;
+    if (builds !== undefined && (await access.waitForBuild(callAtVersion, time))) continue;
     const call = await (builds === undefined
       ? callAt(method, pending, { version, time })
       : buildCallAt(method, pending, { builds, version, time }));

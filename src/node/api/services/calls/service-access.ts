@@ -26,7 +26,7 @@ import { CallCounter } from '../../../shared/index.ts';
 import type { Destination } from '../../state/sessions.ts';
 import type { CallTime } from './call-time.ts';
 import type { Draw } from './drawn-keys.ts';
-import { FirstCalls } from './first-calls.ts';
+import { FirstCalls, newWaitForBuild, type WaitForBuild } from './first-calls.ts';
 import { registeredMachine } from './machine-copies.ts';
 import type { MachineKeys } from './machine-keys.ts';
 import type { Owner } from './typed-handles.ts';
@@ -44,6 +44,7 @@ export interface ServiceAccess {
   readonly seenVersions: Map<PartitionId, number>;
   /** Delays this node's first calls to a partition until it has switched to the newest version. */
   readonly firstCalls: FirstCalls;
+  readonly waitForBuild: WaitForBuild;
   /** The names of the queries that were found to read their caller. */
   readonly personalQueries: Set<string>;
   /** State that subscriptions and live queries share, created on first use by `partOf`. */
@@ -94,6 +95,7 @@ export function accessTo(owner: Owner, requestedMachine: unknown): ServiceAccess
     versions,
     hasStorage: storageOf(definition) !== undefined,
     firstCalls: new FirstCalls(owner, keys, versions),
+    waitForBuild: newWaitForBuild(owner, versions),
     seenVersions: new Map(),
     personalQueries: new Set(),
     parts: new Map(),
