@@ -6,7 +6,7 @@ import { silenceTopic } from './backup/paused.ts';
 import { positionsTopic } from './backup/positions.ts';
 import { memoryTopic } from './backup/progress-exchange.ts';
 import { backupTopics } from './backup/remote-copies.ts';
-import { storesTopic } from './diagnosis/store-rules.ts';
+import { storesTopic } from './diagnosis/store-reports.ts';
 import { diagnosisTopics } from './diagnosis/topics.ts';
 import { rebuildTopic } from './divergence/rebuild.ts';
 import { replicaQueryTopic } from './routing/replica-query.ts';

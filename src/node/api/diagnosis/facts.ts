@@ -23,14 +23,41 @@ import type { BackupFacts } from '../state/backup.ts';
 /** Why a member has given no report. */
 export type Absence = NonNullable<NodeOverview['absence']>;
 
-/** A problem of one replica's database or state. `store-rules.ts` has the values of `kind`. */
-export interface StoreReport {
-  readonly partitionId: PartitionId;
-  readonly kind: string;
+/** What a node reports about the database or the state of one replica. */
+export type StoreReport = { readonly partitionId: PartitionId } & (
+  | StoreTroubleReport
+  /** It may have diverged, because a command had another outcome on it than on a peer. */
+  | ({ readonly kind: 'doubted'; readonly message: string } & RebuildReport)
+  /** An administrator has skipped an entry, and the release of this peer is too old to do so. */
+  | { readonly kind: 'cutOff'; readonly peerId: NodeId }
+  /** A log without a state machine has skipped entries that its program listens for. */
+  | { readonly kind: 'missed'; readonly message: string }
+  /** The program's saved state may lack a delivered entry; of partition 0 for `systemEntry`. */
+  | {
+      readonly kind: 'untaken' | 'systemEntry';
+      readonly message: string;
+      /** Whether the log no longer has that entry. */
+      readonly isCompacted: boolean;
+    }
+  /** Not a problem: the node has a saved state, and would report a gap in it. */
+  | { readonly kind: 'savedState' }
+  /** The session table has little room left for idempotency keys. */
+  | { readonly kind: 'sessions'; readonly message: string }
+  /** A new disk lacks the data of an absent service. */
+  | { readonly kind: 'noData'; readonly service: string }
+);
+
+/** A machine's store is damaged, full, or disturbed by another program. */
+export interface StoreTroubleReport extends RebuildReport {
+  readonly kind: 'damaged' | 'full' | 'locked' | 'held' | 'reopened';
   readonly message: string;
   /** Whether the partition has another voter. */
   readonly hasPeers: boolean;
-  /** Whether the node has stopped trying to rebuild the replica, or cannot replay the entry. */
+}
+
+/** A node rebuilds a damaged or doubted replica from a peer by itself. */
+interface RebuildReport {
+  /** Whether the node has stopped trying. */
   readonly isGivenUp: boolean;
   /** Why the last rebuild has failed. */
   readonly failure: string | undefined;

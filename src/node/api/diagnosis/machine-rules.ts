@@ -56,7 +56,7 @@ export function rollbackFindings({ ownReport, machines, stores = new Map() }: Fa
   return [
     ...absent.map((name): Finding => {
       const emptyIds = [...stores].flatMap(([nodeId, reports]) =>
-        reports.some(({ kind, message }) => kind === 'noData' && message === name) ? nodeId : [],
+        reports.some((each) => each.kind === 'noData' && each.service === name) ? nodeId : [],
       );
       const isLost = emptyIds.length > 1 && withoutQuorum.includes(name);
       const advice = isLost

@@ -6,7 +6,7 @@ import { KommanderError } from '../../../base/errors.ts';
 import { tryInquire } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
 import { failCallers, hasServiceStore, isDamaged, replicaNodes } from '../../replica/index.ts';
-import { storesTopic } from '../diagnosis/store-rules.ts';
+import { storesTopic } from '../diagnosis/store-reports.ts';
 import type { Api } from '../state/context.ts';
 import { replicasWithStoreTrouble } from './automatic-rebuild.ts';
 
