@@ -99,18 +99,20 @@ test('ids that are dropped before their time are a finding until that time', asy
   await using cluster = await workflowCluster(1);
   const flows = openWorkflows(cluster.node());
   flows.work([order]);
-  const counts: number[] = [];
-  const look = async (afterMs: number): Promise<void> => {
-    await cluster.advance(afterMs);
+  const findingsAfter = async (delayMs: number): Promise<number> => {
+    await cluster.advance(delayMs);
     const { findings } = await cluster.node().explain();
-    counts.push(findings.filter(({ cause }) => cause === 'run-ids-dropped').length);
+    return findings.filter(({ cause }) => cause === 'run-ids-dropped').length;
   };
-  for (const id of idsOf('order', 4)) {
+  const ids = idsOf('order', 4);
+  const last = ids.pop() ?? '';
+  for (const id of ids) {
     await flows.run(order, '', { id });
-    await look(3_000);
+    assert.equal(await findingsAfter(3_000), 0, `there is still room after the run ${id}`);
   }
-  await look(3_600_000);
-  assert.deepEqual(counts, [0, 0, 0, 1, 0]);
+  await flows.run(order, '', { id: last });
+  assert.equal(await findingsAfter(3_000), 1, 'the fourth run has displaced an id');
+  assert.equal(await findingsAfter(3_600_000), 0, 'the lifetime of that id has ended');
 });
 
 test('a run beyond the size of all kept ones displaces none, and goes first', async (t) => {

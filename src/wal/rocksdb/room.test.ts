@@ -120,12 +120,23 @@ function batchOf(parts: Partial<WalBatch['writes'][number]>): WalBatch {
   };
 }
 
+async function openWal(room: Room, reserveBytes?: number): Promise<Wal> {
+  const wal = room.wal(reserveBytes);
+  await wal.open();
+  return wal;
+}
+
+/** The library meets the end of the disk while it writes this batch. */
+async function meetFullDisk(room: Room, wal: Wal, batch: WalBatch): Promise<void> {
+  room.instead = () => Promise.reject(diskFull());
+  await assert.rejects(wal.write(batch), { code: 'DISK_FULL' });
+}
+
 const all = { partitionId: 1, fromIndex: 1, bytesMax: Number.POSITIVE_INFINITY } as const;
 
 test('a batch that would use the reserve is refused, and nothing is changed (slow)', async () => {
   await inRoom(async (room) => {
-    const wal = room.wal();
-    await wal.open();
+    const wal = await openWal(room);
     await wal.write(entries(1, 5));
     const data = new Uint8Array(mebibyte);
     const base = { index: 3, term: 1, confState: membersOf([1]), data };
@@ -151,8 +162,7 @@ test('a snapshot that would use the reserve is refused, and batches are still ac
   skip: lacks('RocksDB'),
 }, async () => {
   await inRoom(async (room) => {
-    const wal = room.wal();
-    await wal.open();
+    const wal = await openWal(room);
     const writer = await wal.snapshots.create('s');
     await writer.append(new Uint8Array(mebibyte));
     room.freeBytes = 128 * mebibyte + 200_000;
@@ -169,8 +179,7 @@ test('the reserve is an option, and what is no number of bytes is refused', {
 }, async () => {
   await inRoom(async (room) => {
     room.freeBytes = 100;
-    const wal = room.wal(0);
-    await wal.open();
+    const wal = await openWal(room, 0);
     await wal.write(entries(1, 5));
     await wal.close();
     for (const reserveBytes of [-1, 1.5, Number.NaN]) {
@@ -183,14 +192,10 @@ test('after a full disk the store is opened again once there is space, and has a
   skip: lacks('RocksDB'),
 }, async () => {
   await inRoom(async (room) => {
-    const wal = room.wal(0);
-    await wal.open();
+    const wal = await openWal(room, 0);
     await wal.write(entries(1, 5));
-    room.instead = async () => {
-      throw diskFull();
-    };
     // A batch that cuts a run in two and ends beyond: nothing of it may be seen afterwards.
-    await assert.rejects(wal.write(entries(3, 20)), { code: 'DISK_FULL' });
+    await meetFullDisk(room, wal, entries(3, 20));
     room.logBytes = mebibyte;
     room.freeBytes = mebibyte;
     await assert.rejects(wal.write(entries(3, 20)), { code: 'DISK_FULL' });
@@ -212,13 +217,9 @@ test('until the store can be opened again, reads wait and each write tries again
   skip: lacks('RocksDB'),
 }, async () => {
   await inRoom(async (room) => {
-    const wal = room.wal(0);
-    await wal.open();
+    const wal = await openWal(room, 0);
     await wal.write(entries(1, 5));
-    room.instead = async () => {
-      throw diskFull();
-    };
-    await assert.rejects(wal.write(entries(6, 1)), { code: 'DISK_FULL' });
+    await meetFullDisk(room, wal, entries(6, 1));
     for (let attempt = 0; attempt < 2; attempt++) {
       room.openError = diskFull();
       await assert.rejects(wal.write(entries(6, 1)), { code: 'DISK_FULL' });
@@ -234,13 +235,9 @@ test('a store that could not be opened again can be closed, and waiting reads fa
   skip: lacks('RocksDB'),
 }, async () => {
   await inRoom(async (room) => {
-    const wal = room.wal(0);
-    await wal.open();
+    const wal = await openWal(room, 0);
     await wal.write(entries(1, 5));
-    room.instead = async () => {
-      throw diskFull();
-    };
-    await assert.rejects(wal.write(entries(6, 1)), { code: 'DISK_FULL' });
+    await meetFullDisk(room, wal, entries(6, 1));
     room.openError = diskFull();
     await assert.rejects(wal.write(entries(6, 1)), { code: 'DISK_FULL' });
     const reading = assert.rejects(wal.read({ ...all, endIndex: 6 }), { code: 'NODE_CLOSED' });
@@ -258,8 +255,7 @@ test('if a refused batch is found in the store, the store fails permanently', {
 }, async () => {
   for (const isSeenAtOnce of [true, false]) {
     await inRoom(async (room) => {
-      const wal = room.wal(0);
-      await wal.open();
+      const wal = await openWal(room, 0);
       await wal.write(entries(1, 5));
       room.instead = async (handle, operations) => {
         if (isSeenAtOnce) await handle.write(operations, { sync: true });
@@ -278,8 +274,7 @@ test('if a synced batch is missing after the store is opened again, the store fa
   skip: lacks('RocksDB'),
 }, async () => {
   await inRoom(async (room) => {
-    const wal = room.wal(0);
-    await wal.open();
+    const wal = await openWal(room, 0);
     let mark: RocksDbOperation | undefined;
     room.instead = async (handle, operations) => {
       mark = operations.find(({ key }) => Buffer.from(key).equals(batchMarkKey));
@@ -287,10 +282,7 @@ test('if a synced batch is missing after the store is opened again, the store fa
     };
     await wal.write(entries(1, 1));
     await wal.write(entries(2, 1));
-    room.instead = async () => {
-      throw diskFull();
-    };
-    await assert.rejects(wal.write(entries(3, 1)), { code: 'DISK_FULL' });
+    await meetFullDisk(room, wal, entries(3, 1));
     room.afterOpen = (opened) => opened.write(mark === undefined ? [] : [mark], { sync: true });
     await assert.rejects(wal.write(entries(3, 1)), { code: 'WAL_FAILED' });
     await wal.close();
@@ -299,8 +291,7 @@ test('if a synced batch is missing after the store is opened again, the store fa
 
 test('if the store has another end after it is opened again, waiting reads fail and it can be closed (slow)', async () => {
   await inRoom(async (room) => {
-    const wal = room.wal(0);
-    await wal.open();
+    const wal = await openWal(room, 0);
     let mark: RocksDbOperation | undefined;
     room.instead = async (handle, operations) => {
       mark = operations.find(({ key }) => Buffer.from(key).equals(batchMarkKey));
@@ -308,10 +299,7 @@ test('if the store has another end after it is opened again, waiting reads fail 
     };
     await wal.write(entries(1, 1));
     await wal.write({ ...entries(2, 1), sync: false });
-    room.instead = async () => {
-      throw diskFull();
-    };
-    await assert.rejects(wal.write(entries(3, 1)), { code: 'DISK_FULL' });
+    await meetFullDisk(room, wal, entries(3, 1));
     let reading: Promise<unknown> = Promise.resolve();
     room.afterOpen = async (opened) => {
       reading = assert.rejects(wal.read({ ...all, endIndex: 3 }), { code: 'WAL_FAILED' });
@@ -329,13 +317,9 @@ test('if the store has another end after it is opened again, waiting reads fail 
 
 test('a failure while the store is opened again is final', { skip: lacks('RocksDB') }, async () => {
   await inRoom(async (room) => {
-    const wal = room.wal(0);
-    await wal.open();
+    const wal = await openWal(room, 0);
     await wal.write(entries(1, 5));
-    room.instead = async () => {
-      throw diskFull();
-    };
-    await assert.rejects(wal.write(entries(6, 1)), { code: 'DISK_FULL' });
+    await meetFullDisk(room, wal, entries(6, 1));
     room.openError = new KommanderError('a damaged record', { code: 'WAL_CORRUPT' });
     await assert.rejects(wal.write(entries(6, 1)), { code: 'WAL_FAILED' });
     await assert.rejects(wal.write(entries(6, 1)), { code: 'WAL_FAILED' });
@@ -348,8 +332,7 @@ test('a file system that cannot say how much room there is fails the store', {
   skip: lacks('RocksDB'),
 }, async () => {
   await inRoom(async (room) => {
-    const wal = room.wal();
-    await wal.open();
+    const wal = await openWal(room);
     Object.defineProperty(room, 'freeBytes', {
       get() {
         throw new Error('no such device');
@@ -408,8 +391,7 @@ test('a batch that a node needs to start, vote or lead may use the reserve', {
 }, async () => {
   await inRoom(async (room) => {
     room.freeBytes = 0;
-    const wal = room.wal();
-    await wal.open();
+    const wal = await openWal(room);
     const hardState = { term: 1, votedFor: 1, commitIndex: 0 };
     await wal.write({
       ...batchOf({ hardState }),

@@ -31,6 +31,15 @@ async function checkpointed(cluster: NodeCluster, partitionId = 1): Promise<Comm
   return result;
 }
 
+/** Opens the nodes. Then `c` is down while `a` writes and compacts, so it will need a snapshot. */
+async function openWithCBehind(cluster: NodeCluster, count: number): Promise<void> {
+  await cluster.openAll();
+  await cluster.makeLeader('a');
+  await cluster.crash('c');
+  await fill(cluster, count);
+  await checkpointed(cluster);
+}
+
 test('a checkpoint compacts the log on every replica, down to the trailing entries', async () => {
   await using cluster = nodeCluster({ settings: { trailingEntries: 10 } });
   await cluster.openAll();
@@ -178,6 +187,10 @@ function heavyMachine(bytes: number): StateMachine & { readonly states: Uint8Arr
   };
 }
 
+function heavyCluster(bytes: number): NodeCluster {
+  return nodeCluster({ settings: { trailingEntries: 0 }, machine: () => heavyMachine(bytes) });
+}
+
 for (const bytes of [0, 1, 262_144, 262_145, 1_000_000, 5_000_000]) {
   test(`a replica whose entries are compacted gets a snapshot of ${bytes} bytes, whole (slow)`, async () => {
     const machines = new Map<string, ReturnType<typeof heavyMachine>>();
@@ -189,11 +202,7 @@ for (const bytes of [0, 1, 262_144, 262_145, 1_000_000, 5_000_000]) {
         return made;
       },
     });
-    await cluster.openAll();
-    await cluster.makeLeader('a');
-    await cluster.crash('c');
-    await fill(cluster, 20);
-    await checkpointed(cluster);
+    await openWithCBehind(cluster, 20);
     await cluster.open('c');
     await cluster.converge();
     const states = machines.get('c')?.states ?? [];
@@ -213,15 +222,8 @@ for (const bytes of [0, 1, 262_144, 262_145, 1_000_000, 5_000_000]) {
 }
 
 test('heartbeats and writes go on while a large snapshot is on its way (slow)', async () => {
-  await using cluster = nodeCluster({
-    settings: { trailingEntries: 0 },
-    machine: () => heavyMachine(30_000_000),
-  });
-  await cluster.openAll();
-  await cluster.makeLeader('a');
-  await cluster.crash('c');
-  await fill(cluster, 5);
-  await checkpointed(cluster);
+  await using cluster = heavyCluster(30_000_000);
+  await openWithCBehind(cluster, 5);
   const term = cluster.node('a').status().partitions[1]?.term;
   await cluster.open('c');
   await cluster.run(20);
@@ -233,15 +235,8 @@ test('heartbeats and writes go on while a large snapshot is on its way (slow)', 
 
 for (const how of ['cut', 'drop'] as const) {
   test(`a snapshot whose connection is lost in the middle (${how}) goes on where it broke off (slow)`, async () => {
-    await using cluster = nodeCluster({
-      settings: { trailingEntries: 0 },
-      machine: () => heavyMachine(12_000_000),
-    });
-    await cluster.openAll();
-    await cluster.makeLeader('a');
-    await cluster.crash('c');
-    await fill(cluster, 5);
-    await checkpointed(cluster);
+    await using cluster = heavyCluster(12_000_000);
+    await openWithCBehind(cluster, 5);
     await cluster.open('c');
     let pieceCount = 0;
     cluster.network.dropWhen(({ frame }) => {
@@ -259,15 +254,8 @@ for (const how of ['cut', 'drop'] as const) {
 }
 
 test('a single lost piece does not keep a replica behind for ever (slow)', async () => {
-  await using cluster = nodeCluster({
-    settings: { trailingEntries: 0 },
-    machine: () => heavyMachine(1_000_000),
-  });
-  await cluster.openAll();
-  await cluster.makeLeader('a');
-  await cluster.crash('c');
-  await fill(cluster, 5);
-  await checkpointed(cluster);
+  await using cluster = heavyCluster(1_000_000);
+  await openWithCBehind(cluster, 5);
   let pieceCount = 0;
   cluster.network.dropWhen(({ frame }) =>
     frame.items.some((item) => item.kind === 'snapshotPiece' && ++pieceCount === 2),
@@ -277,15 +265,8 @@ test('a single lost piece does not keep a replica behind for ever (slow)', async
 });
 
 test('a leader that changes in the middle of a snapshot does not keep the receiver behind (slow)', async () => {
-  await using cluster = nodeCluster({
-    settings: { trailingEntries: 0 },
-    machine: () => heavyMachine(12_000_000),
-  });
-  await cluster.openAll();
-  await cluster.makeLeader('a');
-  await cluster.crash('c');
-  await fill(cluster, 5);
-  await checkpointed(cluster);
+  await using cluster = heavyCluster(12_000_000);
+  await openWithCBehind(cluster, 5);
   await cluster.open('c');
   await cluster.run(15);
   await cluster.crash('a');
@@ -296,15 +277,8 @@ test('a leader that changes in the middle of a snapshot does not keep the receiv
 });
 
 test('the receiver of a snapshot may crash in the middle (slow)', async () => {
-  await using cluster = nodeCluster({
-    settings: { trailingEntries: 0 },
-    machine: () => heavyMachine(12_000_000),
-  });
-  await cluster.openAll();
-  await cluster.makeLeader('a');
-  await cluster.crash('c');
-  await fill(cluster, 5);
-  await checkpointed(cluster);
+  await using cluster = heavyCluster(12_000_000);
+  await openWithCBehind(cluster, 5);
   for (let moment = 5; moment < 60; moment += 10) {
     await cluster.open('c');
     await cluster.run(moment);
@@ -316,11 +290,7 @@ test('the receiver of a snapshot may crash in the middle (slow)', async () => {
 
 test('an installed snapshot is whole or absent after a crash while it is stored (slow)', async () => {
   await using cluster = nodeCluster({ settings: { trailingEntries: 0 } });
-  await cluster.openAll();
-  await cluster.makeLeader('a');
-  await cluster.crash('c');
-  await fill(cluster, 30);
-  await checkpointed(cluster);
+  await openWithCBehind(cluster, 30);
   await cluster.open('c');
   cluster.seat('c').disk.hold();
   await cluster.run(100);

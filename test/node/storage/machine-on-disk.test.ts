@@ -2,7 +2,7 @@
 // after a restart, when they are asked for a snapshot, and what becomes of the log below.
 
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { utf8Bytes, utf8Text } from '../../../src/base/bytes.ts';
 import { KommanderError } from '../../../src/base/errors.ts';
 import { seededRandom } from '../../../src/base/random.ts';
@@ -97,6 +97,15 @@ function onDisk(settings: Partial<NodeOptions> = {}): OnDisk {
   };
 }
 
+/** An open cluster that `a` leads, and that ends with the test. */
+async function ledByA(t: TestContext): Promise<OnDisk> {
+  const made = onDisk();
+  t.after(() => made.cluster[Symbol.asyncDispose]());
+  await made.cluster.openAll();
+  await made.cluster.makeLeader('a');
+  return made;
+}
+
 async function write(cluster: NodeCluster, nodeId: string, count = 1): Promise<void> {
   for (let i = 0; i < count; i++) {
     await cluster.drive(cluster.node(nodeId).replicate(1, 'put', text(`${i}`)));
@@ -108,15 +117,19 @@ async function checkpoint(cluster: NodeCluster, nodeId: string): Promise<void> {
   await cluster.run(20);
 }
 
+/** Crashes `c`, and lets `a` write and compact, so that `c` will need a snapshot. */
+async function leaveCBehind(cluster: NodeCluster, count: number): Promise<void> {
+  await cluster.crash('c');
+  await write(cluster, 'a', count);
+  await checkpoint(cluster, 'a');
+}
+
 function compacted(cluster: NodeCluster, nodeId: string): number {
   return cluster.node(nodeId).status().partitions[1]?.compactedIndex ?? 0;
 }
 
-test('a checkpoint compacts the log without a snapshot, and a restart gives nothing again', async () => {
-  const { cluster, disk } = onDisk();
-  await using _ = cluster;
-  await cluster.openAll();
-  await cluster.makeLeader('a');
+test('a checkpoint compacts the log without a snapshot, and a restart gives nothing again', async (t) => {
+  const { cluster, disk } = await ledByA(t);
   await write(cluster, 'a', 10);
   await checkpoint(cluster, 'a');
   await write(cluster, 'a', 5);
@@ -134,11 +147,8 @@ test('a checkpoint compacts the log without a snapshot, and a restart gives noth
   }
 });
 
-test('after a power loss it is given exactly what its disk does not have', async () => {
-  const { cluster, disk, losePower } = onDisk();
-  await using _ = cluster;
-  await cluster.openAll();
-  await cluster.makeLeader('a');
+test('after a power loss it is given exactly what its disk does not have', async (t) => {
+  const { cluster, disk, losePower } = await ledByA(t);
   disk('b').syncEvery = 7;
   await write(cluster, 'a', 25);
   await cluster.converge();
@@ -153,11 +163,8 @@ test('after a power loss it is given exactly what its disk does not have', async
   assert.deepEqual(disk('b').written, disk('a').written);
 });
 
-test('the log is compacted no further than what the machine has for certain', async () => {
-  const { cluster, disk, losePower } = onDisk();
-  await using _ = cluster;
-  await cluster.openAll();
-  await cluster.makeLeader('a');
+test('the log is compacted no further than what the machine has for certain', async (t) => {
+  const { cluster, disk, losePower } = await ledByA(t);
   disk('b').syncEvery = 10;
   await write(cluster, 'a', 15);
   await cluster.converge();
@@ -170,22 +177,16 @@ test('the log is compacted no further than what the machine has for certain', as
   assert.deepEqual(disk('b').written, disk('a').written);
 });
 
-test('what a machine that has nothing for certain was given is not compacted', async () => {
-  const { cluster, disk } = onDisk();
-  await using _ = cluster;
-  await cluster.openAll();
-  await cluster.makeLeader('a');
+test('what a machine that has nothing for certain was given is not compacted', async (t) => {
+  const { cluster, disk } = await ledByA(t);
   for (const own of [disk('a'), disk('b'), disk('c')]) own.syncEvery = 1_000;
   await write(cluster, 'a', 5);
   await checkpoint(cluster, 'a');
   assert.equal(compacted(cluster, 'a'), 0);
 });
 
-test('members that changed behind what the machine has keep their place: the next checkpoint compacts', async () => {
-  const { cluster, disk, losePower } = onDisk();
-  await using _ = cluster;
-  await cluster.openAll();
-  await cluster.makeLeader('a');
+test('members that changed behind what the machine has keep their place: the next checkpoint compacts', async (t) => {
+  const { cluster, disk, losePower } = await ledByA(t);
   for (const own of [disk('a'), disk('b')]) own.syncEvery = 4;
   await write(cluster, 'a', 5);
   const removal = [{ kind: 'remove', nodeId: 'c' }] as const;
@@ -204,14 +205,9 @@ test('members that changed behind what the machine has keep their place: the nex
   assert.deepEqual(cluster.node('a').status().partitions[1]?.confState.voters, [1, 2]);
 });
 
-test('a replica that is far behind makes its leader take one snapshot, and a restart of it restores nothing (slow)', async () => {
-  const { cluster, disk } = onDisk();
-  await using _ = cluster;
-  await cluster.openAll();
-  await cluster.makeLeader('a');
-  await cluster.crash('c');
-  await write(cluster, 'a', 10);
-  await checkpoint(cluster, 'a');
+test('a replica that is far behind makes its leader take one snapshot, and a restart of it restores nothing (slow)', async (t) => {
+  const { cluster, disk } = await ledByA(t);
+  await leaveCBehind(cluster, 10);
   await cluster.open('c');
   await cluster.converge();
   assert.equal(disk('a').snapshotCount, 1);
@@ -228,15 +224,10 @@ test('a replica that is far behind makes its leader take one snapshot, and a res
   assert.deepEqual(disk('c').written, disk('a').written);
 });
 
-test('a snapshot for a peer that is older than a later checkpoint is taken again', async () => {
-  const { cluster, disk } = onDisk();
-  await using _ = cluster;
-  await cluster.openAll();
-  await cluster.makeLeader('a');
+test('a snapshot for a peer that is older than a later checkpoint is taken again', async (t) => {
+  const { cluster, disk } = await ledByA(t);
   for (let round = 1; round <= 3; round++) {
-    await cluster.crash('c');
-    await write(cluster, 'a', 5);
-    await checkpoint(cluster, 'a');
+    await leaveCBehind(cluster, 5);
     await cluster.open('c');
     await cluster.converge();
     assert.equal(disk('c').restoreCount, round);
@@ -248,14 +239,9 @@ test('a snapshot for a peer that is older than a later checkpoint is taken again
   assert.equal(names.length, 1, 'and the older ones are gone');
 });
 
-test('a restore that was broken off by a crash is done again at the next start', async () => {
-  const { cluster, disk } = onDisk();
-  await using _ = cluster;
-  await cluster.openAll();
-  await cluster.makeLeader('a');
-  await cluster.crash('c');
-  await write(cluster, 'a', 10);
-  await checkpoint(cluster, 'a');
+test('a restore that was broken off by a crash is done again at the next start', async (t) => {
+  const { cluster, disk } = await ledByA(t);
+  await leaveCBehind(cluster, 10);
   await cluster.open('c');
   await cluster.until(() => disk('c').restoreCount === 1, 'c restores');
   await cluster.run(20);
@@ -268,17 +254,12 @@ test('a restore that was broken off by a crash is done again at the next start',
   assert.deepEqual(disk('c').written, disk('a').written);
 });
 
-test('a restore begins when the log is ready to begin behind it, so that a crash leaves one of the two states', async () => {
-  const { cluster, disk } = onDisk();
-  await using _ = cluster;
-  await cluster.openAll();
-  await cluster.makeLeader('a');
+test('a restore begins when the log is ready to begin behind it, so that a crash leaves one of the two states', async (t) => {
+  const { cluster, disk } = await ledByA(t);
   await write(cluster, 'a', 5);
   await checkpoint(cluster, 'a');
   assert.ok(compacted(cluster, 'c') > 0, 'c cannot begin without what its machine has');
-  await cluster.crash('c');
-  await write(cluster, 'a', 10);
-  await checkpoint(cluster, 'a');
+  await leaveCBehind(cluster, 10);
   await cluster.open('c');
   cluster.seat('c').disk.latencyMs = 20;
   await cluster.until(() => disk('c').restoreCount === 1, 'c restores');
@@ -290,14 +271,9 @@ test('a restore begins when the log is ready to begin behind it, so that a crash
   assert.deepEqual(disk('c').written, disk('a').written);
 });
 
-test('a snapshot of a machine that has more than its log knows to be committed gives no entry twice', async () => {
-  const { cluster, disk } = onDisk();
-  await using _ = cluster;
-  await cluster.openAll();
-  await cluster.makeLeader('a');
-  await cluster.crash('c');
-  await write(cluster, 'a', 5);
-  await checkpoint(cluster, 'a');
+test('a snapshot of a machine that has more than its log knows to be committed gives no entry twice', async (t) => {
+  const { cluster, disk } = await ledByA(t);
+  await leaveCBehind(cluster, 5);
   await write(cluster, 'a', 10);
   await cluster.crash('a');
   await cluster.crash('b');
@@ -320,14 +296,9 @@ test('a snapshot of a machine that has more than its log knows to be committed g
   assert.deepEqual(disk('c').written, disk('a').written);
 });
 
-test('a snapshot for a peer that did not fit on the disk is not taken again at once (slow)', async () => {
-  const { cluster, disk } = onDisk();
-  await using _ = cluster;
-  await cluster.openAll();
-  await cluster.makeLeader('a');
-  await cluster.crash('c');
-  await write(cluster, 'a', 5);
-  await checkpoint(cluster, 'a');
+test('a snapshot for a peer that did not fit on the disk is not taken again at once (slow)', async (t) => {
+  const { cluster, disk } = await ledByA(t);
+  await leaveCBehind(cluster, 5);
   cluster.seat('a').disk.snapshotState = 'full';
   await cluster.open('c');
   await cluster.until(() => disk('a').snapshotCount === 1, 'a takes one');
