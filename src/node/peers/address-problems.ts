@@ -1,7 +1,7 @@
 // Recognizes the faults of addresses that keep running nodes from meeting. Each would otherwise
 // look like a peer that is down. Errors, the log and `explain` all name them.
 
-import { isLoopbackHost } from '../../base/endpoint.ts';
+import { endpointProblem, isLoopbackHost, parseEndpoint } from '../../base/endpoint.ts';
 import { thresholds } from '../../base/thresholds.ts';
 import { listed } from '../../base/wording.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
@@ -86,6 +86,8 @@ function mayBeRemote(listen: Endpoint, endpoint: Endpoint | undefined): boolean 
   return hosts[0] !== hosts[1] && !hosts.every(isLoopbackHost);
 }
 
+/** A peer or an adapter may report any text, and a diagnosis must not throw for it. */
 function hostOf(endpoint: Endpoint): string {
-  return endpoint.replace(/^\[|\]?:\d+$/g, '');
+  if (endpointProblem(endpoint, 0) !== undefined) return endpoint;
+  return parseEndpoint(endpoint, { option: 'endpoint', portMin: 0 }).host;
 }

@@ -2,10 +2,10 @@
 // with the adapters that the options name. At the end it refuses new requests, answers pending
 // ones, hands leadership over and closes everything.
 
-import { waitAtMost } from '../../base/wait-unless.ts';
 import { write } from 'node:fs';
 import { must } from '../../base/assert.ts';
 import { ownGeneration } from '../../base/release.ts';
+import { waitAtMost } from '../../base/wait-unless.ts';
 import type { ServerStart } from '../../http/group.ts';
 import { openBehindPort } from '../../http/port.ts';
 import {

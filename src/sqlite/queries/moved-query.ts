@@ -11,10 +11,10 @@
 // The runs end with the answer, or with `CannotMove` if this method does not work for the query.
 // Meanwhile, the query is reported to the node as slow.
 
-import { waitAtMost } from '../../base/wait-unless.ts';
 import { assert, must } from '../../base/assert.ts';
 import { sleep } from '../../base/sleep.ts';
 import { thresholds } from '../../base/thresholds.ts';
+import { waitAtMost } from '../../base/wait-unless.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Unmovable } from '../../services/incidents.ts';
 import type { Instance } from '../../services/instance.ts';

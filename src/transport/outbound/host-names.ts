@@ -8,9 +8,9 @@
 // While there is no answer, the last addresses are used: whoever listens at an outdated address
 // still has to authenticate as the peer.
 
-import { waitAtMost } from '../../base/wait-unless.ts';
 import type { LookupAddress } from 'node:dns';
 import { isLoopbackHost } from '../../base/endpoint.ts';
+import { waitAtMost } from '../../base/wait-unless.ts';
 import type { Clock } from '../../ports/clock.ts';
 import { type Resolvers, systemResolvers } from './resolvers.ts';
 

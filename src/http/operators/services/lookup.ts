@@ -38,13 +38,10 @@ export async function runOperatorQuery<Value>(
   options: ReadOptions,
 ): Promise<{ readonly version: number; readonly value: Value }> {
   const call = { name, key: '', firstVersion: 1, lastVersion: 1, inputs: [input] };
-  const { partitionId, answer } = await sendEncodedQuery(access, route, call, options).catch(
-    rethrowWithReasonOnly,
-  );
-  // The answer is `[version, value]`. A leader of an earlier release sends no value.
-  if (answer.length > 1) return { version: answer[0], value: answer[1] as Value };
+  const reply = await sendEncodedQuery(access, route, call, options).catch(rethrowWithReasonOnly);
+  if (reply.hasResult) return { version: reply.version, value: reply.result as Value };
   throw new KommanderError(
-    `the leader of partition ${partitionId} runs an earlier release; upgrade all nodes first`,
+    `the leader of partition ${reply.partitionId} runs an earlier release; upgrade all nodes first`,
     { code: 'UPGRADE_NEEDED' },
   );
 }

@@ -58,6 +58,7 @@ import { restoreState } from '../snapshots/restoring.ts';
 import { takeDueSnapshot } from '../snapshots/snapshots.ts';
 import { endSnapshotHold } from '../snapshots/stored.ts';
 import type { ApplyUnit } from '../state/apply.ts';
+import { lastEntryOf } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import { wakeFeeds } from '../state/feed.ts';
 import { hasReplica, isUnusable, type Partition } from '../state/partition.ts';
@@ -194,8 +195,7 @@ function needsState({ kind }: ApplyUnit): boolean {
  * count as applied, or the replica would seem to be behind for ever.
  */
 function passOver({ applyState }: Partition, unit: ApplyUnit): undefined {
-  if (unit.kind === 'entries') applyState.lastApplied = (unit.entries.at(-1) as Entry).index;
-  else if ('entry' in unit) applyState.lastApplied = unit.entry.index;
+  applyState.lastApplied = lastEntryOf(unit)?.index ?? applyState.lastApplied;
 }
 
 function applyEntries(

@@ -7,7 +7,7 @@ import { systemTypes } from '../../shared/index.ts';
 import { settleSkipped } from '../proposals/proposals.ts';
 import { skipStep } from '../ranges/skipped-steps.ts';
 import { noteCheckpoint } from '../snapshots/checkpoints.ts';
-import type { ApplyUnit } from '../state/apply.ts';
+import { type ApplyUnit, lastEntryOf } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 
@@ -36,8 +36,7 @@ export function skipUnit(
   partition: Partition,
   unit: ApplyUnit,
 ): LogIndex | undefined {
-  const last = unit.kind === 'entries' ? unit.entries.at(-1) : undefined;
-  const entry = unit.kind === 'system' ? unit.entry : last;
+  const entry = lastEntryOf(unit);
   if (entry === undefined) return undefined;
   if (unit.kind === 'system' && unit.type === systemTypes.range) skipStep(partition, entry);
   // A checkpoint that was begun will not finish, and must no longer count as under way.

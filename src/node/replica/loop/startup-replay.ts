@@ -39,63 +39,82 @@ import { unservedError } from './unserved.ts';
 /** How many partitions read their first entries together. One by one, they would mostly wait. */
 const readAheadCount = 64;
 
-/**
- * Restores every state machine from its snapshot and the committed entries after it.
- *
- * @param onBase is called for each partition after its snapshot, and before its entries
- */
-export async function restoreAll(
-  replicas: Replicas,
-  onBase: (partition: Partition) => Promise<void>,
-): Promise<void> {
+/** The restore of one partition. */
+interface Restore {
+  readonly partition: Partition;
+  /** The state at which its log begins, as found at the start. */
+  readonly base: SnapshotDescriptor | undefined;
+  /** The phase that has begun last. */
+  stage: 'waiting' | 'base' | 'entries';
+  /** Set if its base is borrowed: lets it apply entries. */
+  resumeApplying?: () => void;
+}
+
+/** Is called for each partition after its snapshot, and before its entries. */
+type OnBase = (partition: Partition) => Promise<void>;
+
+/** Restores every state machine from its snapshot and the committed entries after it. */
+export async function restoreAll(replicas: Replicas, onBase: OnBase): Promise<void> {
   await openSnapshots(replicas);
   stopRetiredStores(replicas);
-  const served = [...replicas.partitions.values()].filter(({ id }) => !unservedError(replicas, id));
-  const bases = served.map((each) => [each, each.storage.durableBase] as const);
-  // The source may replay a split long before the loop below reaches the target. So a partition
-  // with a borrowed base must apply nothing until its own first phase has run.
-  const resumeApplying = new Map<Partition, () => void>();
-  for (const [each] of bases.filter(([, descriptor]) => isBorrowed(descriptor))) {
-    const untilBaseRestored = (): Promise<void> =>
-      new Promise((resolve) => resumeApplying.set(each, resolve));
-    void pauseApplying(replicas, each, 'awaitingSplit', untilBaseRestored);
-  }
-  const notStarted = new Map(bases);
-  const notFinished = new Set(notStarted.keys());
-  const begin = async (partition: Partition): Promise<void> => {
-    const descriptor = notStarted.get(partition);
-    if (!notStarted.delete(partition)) return;
-    await beginRestore(replicas, [partition, descriptor]).then(
-      () => onBase(partition),
-      (error: unknown) => stopForVersion(replicas, partition, error),
-    );
-    resumeApplying.get(partition)?.();
-  };
-  const restore = async (partition: Partition): Promise<void> => {
-    await begin(partition);
-    if (!notFinished.delete(partition)) return;
-    await endRestore(replicas, partition).catch((error: unknown) =>
-      stopForVersion(replicas, partition, error),
-    );
-  };
+  const restores = new Map<Partition, Restore>();
+  for (const partition of replicas.partitions.values())
+    if (!unservedError(replicas, partition.id))
+      restores.set(partition, { partition, base: partition.storage.durableBase, stage: 'waiting' });
+  const all = [...restores.values()];
+  for (const restore of all) if (isBorrowed(restore.base)) blockUntilBase(replicas, restore);
   replicas.node.isReplaying = true;
   replicas.ranges.restoreNow = async (source) => {
-    await restore(source);
+    const restore = restores.get(source);
+    if (restore !== undefined) await advanceToEnd(replicas, restore, onBase);
     if (source.stopError !== undefined) throw source.stopError;
   };
-  for (let at = 0; at < bases.length; at += readAheadCount) {
-    const group = bases.slice(at, at + readAheadCount);
-    const smallPartitions = isCrowded(replicas) ? group.filter(isSmall) : [];
-    if (isCrowded(replicas)) await Promise.all(group.map(([each]) => readAhead(each)));
-    const restoring = smallPartitions.map(([each]) => begin(each));
+  for (let at = 0; at < all.length; at += readAheadCount) {
+    const group = all.slice(at, at + readAheadCount);
+    const small = isCrowded(replicas) ? group.filter(isSmall) : [];
+    if (isCrowded(replicas)) await Promise.all(group.map(({ partition }) => readAhead(partition)));
+    const restoring = small.map((restore) => advanceToBase(replicas, restore, onBase));
     // All restores end before a failure is reported.
     await Promise.allSettled(restoring);
     await Promise.all(restoring);
     // Partitions apply their entries in order, since a split gives a later partition its state.
-    for (const [each] of group) await restore(each);
+    for (const restore of group) await advanceToEnd(replicas, restore, onBase);
   }
   replicas.ranges.restoreNow = undefined;
   replicas.node.isReplaying = false;
+}
+
+/**
+ * The source may replay a split long before it is the target's turn. So a partition with a borrowed
+ * base must apply nothing until its own first phase has run.
+ */
+function blockUntilBase(replicas: Replicas, restore: Restore): void {
+  const untilBaseRestored = (): Promise<void> =>
+    new Promise((resolve) => (restore.resumeApplying = resolve));
+  void pauseApplying(replicas, restore.partition, 'awaitingSplit', untilBaseRestored);
+}
+
+/** Runs the first phase, unless it has begun. */
+async function advanceToBase(replicas: Replicas, restore: Restore, onBase: OnBase): Promise<void> {
+  if (restore.stage !== 'waiting') return;
+  restore.stage = 'base';
+  const { partition } = restore;
+  await beginRestore(replicas, restore).then(
+    () => onBase(partition),
+    (error: unknown) => stopForVersion(replicas, partition, error),
+  );
+  restore.resumeApplying?.();
+}
+
+/** Runs those of the two phases that have not begun. */
+async function advanceToEnd(replicas: Replicas, restore: Restore, onBase: OnBase): Promise<void> {
+  await advanceToBase(replicas, restore, onBase);
+  if (restore.stage === 'entries') return;
+  restore.stage = 'entries';
+  const { partition } = restore;
+  await endRestore(replicas, partition).catch((error: unknown) =>
+    stopForVersion(replicas, partition, error),
+  );
 }
 
 /**
@@ -114,22 +133,19 @@ function stopForVersion(replicas: Replicas, partition: Partition, error: unknown
   replicas.loop.stopPartition(partition, failure);
 }
 
-/** A partition, and its base (the state at which its log begins) as found at the start. */
-type FirstBase = readonly [Partition, SnapshotDescriptor | undefined];
-
 /** Snapshots up to this size are restored together. */
 const smallSnapshotBytesMax = 65_536;
 
-function isSmall([{ id, machine }, descriptor]: FirstBase): boolean {
+function isSmall({ partition: { id, machine }, base }: Restore): boolean {
   // State machines with stores of their own may share one connection.
   if (id === 0 || machine?.appliedIndex !== undefined) return false;
-  return (descriptor?.stored?.byteLength ?? Infinity) <= smallSnapshotBytesMax;
+  return (base?.stored?.byteLength ?? Infinity) <= smallSnapshotBytesMax;
 }
 
-async function beginRestore(replicas: Replicas, [partition, descriptor]: FirstBase): Promise<void> {
+async function beginRestore(replicas: Replicas, { partition, base }: Restore): Promise<void> {
   replicas.events.emit('restoreStarted', { partitionId: partition.id });
   // A replayed split has just given this partition a state, and restores that state itself.
-  const isSeeded = descriptor === undefined && partition.storage.durableBase !== undefined;
+  const isSeeded = base === undefined && partition.storage.durableBase !== undefined;
   const tryReplay = (): Promise<boolean> => tryReplayIntoStore(replicas, partition);
   if (!isSeeded) await restoreBase(replicas, partition, partition.storage.durableBase, tryReplay);
   // Accounts for the entries that are kept below the base for followers that were down.

@@ -2,13 +2,13 @@
 // used, closes it with the node, and deletes it when its replica has left. This happens in the
 // thread of the machine. `store-files.ts` has the layout of the directories.
 
-import { waitAtMost } from '../../../base/wait-unless.ts';
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { assert } from '../../../base/assert.ts';
 import { invalidOption, isKommanderError, KommanderError } from '../../../base/errors.ts';
 import { messageOf } from '../../../base/thrown.ts';
+import { waitAtMost } from '../../../base/wait-unless.ts';
 import { discardPath } from '../../../ports/file-system.ts';
 import type { StateMachine } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';

@@ -1,8 +1,8 @@
 // Tells the stores that a node opens for its state machines which log they belong to, and closes
 // them. `store-rule.ts` decides whether a store fits its log.
 
-import { waitAtMost } from '../../../base/wait-unless.ts';
 import { invalidOption } from '../../../base/errors.ts';
+import { waitAtMost } from '../../../base/wait-unless.ts';
 import type { StoreHome } from '../../../services/instance.ts';
 import { replacedNonces } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';

@@ -30,8 +30,8 @@ export interface Overload {
 /** Undefined unless writes are refused, or have had to wait for some time. */
 export function overloadOf(replicas: Replicas, partition: Partition): Overload | undefined {
   const { admission } = partition.proposals;
-  if (admission === undefined || !isAdvancing(replicas, partition)) return undefined;
   const now = nowMs(replicas);
+  if (admission === undefined || !isOverloadedAt(replicas, partition, now)) return undefined;
   const { heldCount, refusedAtMs, busySinceMs, answeredAtMs, answeredCount } = admission;
   const isRefusing = now - refusedAtMs < calmMs;
   if (!isRefusing && (heldCount === 0 || now - busySinceMs < calmMs)) return undefined;
@@ -45,10 +45,13 @@ export function overloadOf(replicas: Replicas, partition: Partition): Overload |
   };
 }
 
-/** Whether writes are answered while others are held. If none is, the cause is not the load. */
-export function isAdvancing(replicas: Replicas, partition: Partition): boolean {
+/**
+ * Whether the load is why writes are held. It is only if others have lately been answered: a
+ * partition that answers none has another problem.
+ */
+export function isOverloadedAt(replicas: Replicas, partition: Partition, now: number): boolean {
   const answeredAtMs = partition.proposals.admission?.answeredAtMs ?? -Infinity;
-  return nowMs(replicas) - answeredAtMs < calmMs + targetMsOf(replicas, partition);
+  return now - answeredAtMs < calmMs + targetMsOf(replicas, partition);
 }
 
 /** The error for a new write with this deadline, if the partition sheds it. */
@@ -60,7 +63,7 @@ export function shedRefusal(
   const { admission, entries } = partition.proposals;
   if (admission === undefined || admission.shedTimeoutMs === 0) return undefined;
   const now = nowMs(replicas);
-  if (now - admission.refusedAtMs > calmMs || !isAdvancing(replicas, partition)) {
+  if (now - admission.refusedAtMs > calmMs || !isOverloadedAt(replicas, partition, now)) {
     admission.shedTimeoutMs = 0;
     return undefined;
   }
@@ -74,8 +77,9 @@ export function shedRefusal(
 export function fullRefusal(replicas: Replicas, partition: Partition): KommanderError {
   partition.proposals.admission ??= newAdmission();
   const { admission } = partition.proposals;
-  if (isAdvancing(replicas, partition)) {
-    shedIfStillFull(admission, nowMs(replicas));
+  const now = nowMs(replicas);
+  if (isOverloadedAt(replicas, partition, now)) {
+    shedIfStillFull(admission, now);
     return overloadRefusal(replicas, partition, admission);
   }
   const tick = replicas.node.tickCount;
@@ -87,7 +91,7 @@ export function fullRefusal(replicas: Replicas, partition: Partition): Kommander
 /** The error for a write whose time has run out before it left this node's queue. */
 export function lateRefusal(replicas: Replicas, partition: Partition): KommanderError {
   const { admission } = partition.proposals;
-  return admission?.heldCount && isAdvancing(replicas, partition)
+  return admission?.heldCount && isOverloadedAt(replicas, partition, nowMs(replicas))
     ? overloadRefusal(replicas, partition, admission)
     : proposalNotAccepted(replicas, partition);
 }

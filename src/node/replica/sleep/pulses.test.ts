@@ -8,14 +8,14 @@ import { connect, layersOf } from '../../../../test/support/layers.ts';
 import { decode, encode } from '../../../base/codec.ts';
 import type { PulseItem } from '../../../ports/transport.ts';
 import type { Partition } from '../state/partition.ts';
-import { type Notice, newQuiet } from '../state/sleep.ts';
+import { type Notice, newQuiescence } from '../state/sleep.ts';
 import { handlePulse, noticesCodec, noticesMax, reviewExchanges, sendPulses } from './pulses.ts';
 import { reviewSleep } from './sleeping.ts';
 
 /** Node "b", which follows "a" in partition 1. */
 async function follower() {
   const raft = stateOf(ledCluster(), 2);
-  const partition = { id: 1, raft, quiescence: newQuiet(), membership: {} } as Partition;
+  const partition = { id: 1, raft, quiescence: newQuiescence(), membership: {} } as Partition;
   const { host, sent } = await layersOf({
     nodeId: 'b',
     members: ['a', 'b'],

@@ -72,7 +72,7 @@ export interface NodeQuiet {
   readonly pulseExchanges: Map<ReplicaId, PulseExchange>;
 }
 
-export function newQuiet(): Quiescence {
+export function newQuiescence(): Quiescence {
   return { sleep: undefined, idleTicks: 0, idleIndex: 0 };
 }
 

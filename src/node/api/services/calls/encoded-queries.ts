@@ -18,7 +18,11 @@ import { decodeAnswer } from './typed-handles.ts';
 interface Reply {
   readonly partitionId: PartitionId;
   readonly index: number;
-  readonly answer: CallAnswer;
+  /** The partition's version of the service; 0 if it has none yet. */
+  readonly version: number;
+  /** False if that version cannot run the query. */
+  readonly hasResult: boolean;
+  readonly result: unknown;
 }
 
 /**
@@ -56,11 +60,10 @@ export async function sendEncodedQuery(
     request,
     '_work' in options ? options : time.remainingOptions(),
   );
-  // An answer is `[version, result]`. If the result is missing although the version fits the call,
-  // the replica has not understood a request with a caller.
-  const [version] = reply.answer;
-  if (reply.answer.length > 1 || version < call.firstVersion || version > call.lastVersion)
-    return reply;
+  // If the result is missing although the version fits the call, the replica has not understood a
+  // request with a caller.
+  const { version, hasResult } = reply;
+  if (hasResult || version < call.firstVersion || version > call.lastVersion) return reply;
   throw new KommanderError(
     `the query reads context.caller, but the replica of partition ${reply.partitionId} that was asked runs an earlier release; upgrade all nodes`,
     { code: 'UPGRADE_NEEDED', details: {} },
@@ -75,11 +78,8 @@ async function send(
 ): Promise<Reply> {
   const { partitionId, index, answer } = await route.query(request, options).catch(throwUnpacked);
   const machine = owner.isMerged(partitionId) ? undefined : owner.machineOf(partitionId);
-  return {
-    partitionId,
-    index,
-    answer: (await decodeAnswer(answer, instanceOf(machine)?.checkHeap)) as CallAnswer,
-  };
+  const parts = (await decodeAnswer(answer, instanceOf(machine)?.checkHeap)) as CallAnswer;
+  return { partitionId, index, version: parts[0], hasResult: parts.length > 1, result: parts[1] };
 }
 
 /** Asks the partition at the end of a route for its version, which is 0 until it has one. */
@@ -91,8 +91,8 @@ export async function versionAt(
 ): Promise<{ readonly partitionId: PartitionId; readonly version: number }> {
   const call = { name: '_version', key: '', firstVersion: 1, lastVersion: 1, inputs: [] };
   const options = { ...reading, timeoutMs, signal } as ReadOptions;
-  const { partitionId, answer } = await sendEncodedQuery(access, route, call, options);
-  const version = answer[1] as number;
+  const { partitionId, result } = await sendEncodedQuery(access, route, call, options);
+  const version = result as number;
   // Caches the version for later calls, unless it is later than this node knows.
   if (version <= lastNumberOf(access.versions)) access.seenVersions.set(partitionId, version);
   return { partitionId, version };

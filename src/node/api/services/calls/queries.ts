@@ -186,15 +186,14 @@ async function readRouted(
     const [call, rest] = isSettled(method, route)
       ? [singleInputCall(method, key, input), options]
       : await prepareMixedVersionCall(method, { route, key, rawInput, input, options });
-    const { partitionId, answer } = await (access.firstCalls.isHeld(route)
+    const { partitionId, version, hasResult, result } = await (access.firstCalls.isHeld(route)
       ? access.firstCalls.afterWait(route, name, rest, (left) =>
           sendEncodedQuery(access, route, call, left),
         )
       : sendEncodedQuery(access, route, call, rest));
-    // An answer is `[version, result]`, or only `[version]` if that version cannot run the query.
+    if (hasResult) return result;
     // Version 0 means that the partition has no version yet.
-    if (answer.length > 1) return answer[1];
-    if (answer[0] === 0 && !isVersionAssigned) {
+    if (version === 0 && !isVersionAssigned) {
       const { timeoutMs, signal } = time.remainingOptions();
       const earlyCall = { partitionId, version: 0, command: name };
       await access.owner.awaitSwitch(earlyCall, { timeoutMs, signal } as WaitOptions);
@@ -206,7 +205,7 @@ async function readRouted(
       access.seenVersions.delete(partitionId);
       return askAt(route, round + 1, isVersionAssigned || round > 1);
     }
-    throw versionFailure({ command: name, partitionId, version: answer[0] }).toError(false);
+    throw versionFailure({ command: name, partitionId, version }).toError(false);
   };
   // A query with `combine` asks all partitions, and combines their answers.
   const combine = operation.options?.combine;

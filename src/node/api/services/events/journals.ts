@@ -84,13 +84,13 @@ export class Journals {
     const call = { ...this.#callOf(query.name, query.input), caller: query.caller };
     // Only `_state` runs a query of the application, which may be slow.
     const workLimit = query.name === '_state' && { _work: { timeoutMs: this.#limits.timeoutMs } };
-    const { answer, index } = await this.withRetries((limits) =>
+    const { result, index } = await this.withRetries((limits) =>
       sendEncodedQuery(access, route, call, { ...limits, ...workLimit, consistency }),
     );
     if (!this.isCurrent(range)) return undefined;
     if (consistency === 'local' && index < (this.#knownIndexes.get(range.partitionId) ?? 0))
       return await this.read(range, query, 'linearizable');
-    return { value: answer[1] as Value, index };
+    return { value: result as Value, index };
   }
 
   /** @throws CURSOR_GONE, TOO_MANY_CONSUMERS, MACHINE_VERSION */
