@@ -92,7 +92,12 @@ test('only a candidate repeats its requests, until a quorum has answered', () =>
 
 test('timeoutNow is repeated during a transfer, if that is set and the transferee has the log', () => {
   const sentCount = (repeatTimeoutNow: boolean, isBehind: boolean) => {
-    const cluster = ledCluster({ electionTicks, repeatTimeoutNow, checkQuorum: false });
+    const cluster = ledCluster({
+      electionTicks,
+      repeatTimeoutNow,
+      checkQuorum: false,
+      preVote: false,
+    });
     if (isBehind) proposeTexts(cluster, 1, 'never arrives');
     act(cluster, 1, (state) => transferLeadership(state, 2));
     tickOne(cluster, 1, 2 * electionTicks);

@@ -16,7 +16,7 @@ import { breakTie } from './ties.ts';
 
 /** What replicas 1 and 2 decide when they campaign together. */
 function decisions({ preVote = false, isFirstLonger = false, ticks = 0 }, groupNumber?: number) {
-  const cluster = ledCluster({ preVote, electionTicks: 10 });
+  const cluster = ledCluster({ preVote, electionTicks: 10, checkQuorum: false });
   if (isFirstLonger) proposeTexts(cluster, 1, 'only here');
   act(cluster, 1, stepDown);
   for (const id of [1, 2]) {

@@ -19,6 +19,7 @@ import {
   applyConfChange,
   campaign,
   compactLog,
+  forgetLeader,
   hasReady,
   openRaft,
   propose,
@@ -134,23 +135,31 @@ export interface CoreCluster {
   readonly safety: SafetyRecord;
 }
 
+/** The switches are those of a node (`node/replica/state/partition.ts`). */
 const defaultOptions = {
   electionTicks: 10,
   heartbeatTicks: 2,
   snapshotTicks: 30,
-  asyncStorageWrites: false,
+  asyncStorageWrites: true,
   appendBytesMax: 1_000_000,
   applyingBytesMax: 1_000_000,
   uncommittedBytesMax: 1_000_000,
   inflightMessagesMax: 64,
   inflightBytesMax: 1_000_000,
   pendingReadsMax: 64,
-  checkQuorum: false,
-  preVote: false,
+  checkQuorum: true,
+  preVote: true,
+  repeatTimeoutNow: true,
   confChangeValidation: true,
   stepDownOnRemoval: true,
   priority: priorityMax,
 } as const;
+
+/**
+ * Elections as the paper has them: a campaign begins with the vote, and a voter listens to it even
+ * while it has a leader. For tests that make or watch the messages of an election themselves.
+ */
+export const plainElections = { preVote: false, checkQuorum: false } as const;
 
 /** Every scenario settles long before; one that does not is a core that talks to itself. */
 const settleRoundsMax = 2_000;
@@ -421,6 +430,10 @@ export function pass(cluster: CoreCluster, ticks: number): void {
 /** A settled cluster with this leader, which everybody who can be reached follows. */
 export function elect(cluster: CoreCluster, id: ReplicaId): void {
   act(cluster, id, campaign);
+  work(cluster, id);
+  // A voter ignores the campaign as long as it believes in its leader.
+  for (const { type, to } of cluster.network)
+    if (type === 'requestVote' && replicaOf(cluster, to).isUp) act(cluster, to, forgetLeader);
   settle(cluster);
   assert(stateOf(cluster, id).role === Role.leader, `replica ${id} was elected`);
 }

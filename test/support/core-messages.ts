@@ -16,7 +16,14 @@ import {
   type RequestVoteResponse,
   type Term,
 } from '../../src/raft/types.ts';
-import { type CoreCluster, deliver, newCluster, replicaOf, settle } from './core-cluster.ts';
+import {
+  type CoreCluster,
+  deliver,
+  newCluster,
+  plainElections,
+  replicaOf,
+  settle,
+} from './core-cluster.ts';
 
 interface Route {
   readonly from: ReplicaId;
@@ -114,8 +121,8 @@ export function clusterWithLog(
     readonly asyncStorageWrites?: boolean;
   } = {},
 ): CoreCluster {
-  const { asyncStorageWrites = false, leaderCommit = 1 } = options;
-  const cluster = newCluster({ voters: [1, 2, 3], asyncStorageWrites });
+  const { asyncStorageWrites = true, leaderCommit = 1 } = options;
+  const cluster = newCluster({ voters: [1, 2, 3], ...plainElections, asyncStorageWrites });
   giveLog(cluster, 1, terms, { term: options.term ?? Math.max(1, ...terms), leaderCommit });
   return cluster;
 }

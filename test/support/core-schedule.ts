@@ -105,8 +105,11 @@ function openRun(options: ScheduleOptions): Run {
   const isLockstep = chance(random, 30);
   const voters = Array.from({ length: replicaCount }, (_, i) => i + 1);
   const strangers = Array.from({ length: strangerCount }, (_, i) => replicaCount + 1 + i);
-  const checkQuorum = isLockstep || chance(random, 50);
-  const preVote = chance(random, 50);
+  // Most schedules test what ships. The others draw each switch, because pre-votes and the check of
+  // the quorum prevent many of the competing campaigns that the core must survive as well.
+  const isAsNode = asyncStorageWrites && chance(random, 80);
+  const checkQuorum = isAsNode || isLockstep || chance(random, 50);
+  const preVote = isAsNode || chance(random, 50);
   const cluster = newCluster({
     voters,
     strangers,
@@ -115,7 +118,7 @@ function openRun(options: ScheduleOptions): Run {
     repeatTimeoutNow: preVote,
     checkQuorum,
     preVote,
-    stepDownOnRemoval: chance(random, 80),
+    stepDownOnRemoval: isAsNode || chance(random, 80),
     electionTicks: 5,
     heartbeatTicks: 1,
     snapshotTicks: 8,

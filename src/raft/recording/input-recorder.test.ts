@@ -22,7 +22,6 @@ const { propose, step, takeReady, tick } = raft;
 function open(recordingBytesMax: number, options: Partial<ClusterOptions> = {}): Raft {
   const cluster = newCluster({
     voters: [1, 2, 3],
-    asyncStorageWrites: true,
     recordingBytesMax,
     ...options,
   });
@@ -31,7 +30,7 @@ function open(recordingBytesMax: number, options: Partial<ClusterOptions> = {}):
 
 /** As `open`, and it leads term 2: entry 2 is its first. */
 function openLeader(recordingBytesMax: number, options: Partial<ClusterOptions> = {}): Raft {
-  const state = open(recordingBytesMax, options);
+  const state = open(recordingBytesMax, { preVote: false, ...options });
   raft.campaign(state);
   const log = { lastLogIndex: 1, lastLogTerm: 1, commitIndex: 1, commitTerm: 1 };
   for (const from of [1, 2]) {

@@ -27,7 +27,7 @@ describe('a short log that ends in a later term', () => {
     });
 
     it(`passes the pre-vote of voters with longer logs, with ${name}`, () => {
-      const cluster = newCluster({ voters: [1, 2, 3], preVote: true, ...mode });
+      const cluster = newCluster({ voters: [1, 2, 3], preVote: true, ...mode, checkQuorum: false });
       giveLog(cluster, 1, [3], { term: 3 });
       giveLog(cluster, 2, [2, 2, 2], { term: 3 });
       giveLog(cluster, 3, [2, 2, 2], { term: 3 });

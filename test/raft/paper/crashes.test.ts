@@ -19,6 +19,7 @@ import {
   logTexts,
   newCluster,
   pass,
+  plainElections,
   proposeTexts,
   replicaOf,
   restart,
@@ -48,7 +49,7 @@ function textsOf(cluster: CoreCluster, id: ReplicaId): readonly string[] {
 describe('§5.5, thesis 3.8', () => {
   inBothModes((name, mode) => {
     it(`a voter that crashed refuses a second candidate of the same term, with ${name}`, () => {
-      const cluster = newCluster({ voters: [1, 2, 3], ...mode });
+      const cluster = newCluster({ ...plainElections, voters: [1, 2, 3], ...mode });
       deliver(cluster, voteRequestOf({ from: 2, to: 1, term: 2 }, start));
       work(cluster, 1);
       assert.equal(intercept(cluster, 'requestVoteResponse')[0]?.rejected, false);
@@ -61,7 +62,7 @@ describe('§5.5, thesis 3.8', () => {
     });
 
     it(`a vote in a term that was stored before is kept as well, with ${name}`, () => {
-      const cluster = newCluster({ voters: [1, 2, 3], ...mode });
+      const cluster = newCluster({ ...plainElections, voters: [1, 2, 3], ...mode });
       deliver(cluster, voteOf({ from: 2, to: 1, term: 5 }, { rejected: true }));
       work(cluster, 1);
       assert.equal(replicaOf(cluster, 1).disk.durable.hardState.term, 5);
@@ -76,7 +77,7 @@ describe('§5.5, thesis 3.8', () => {
     });
 
     it(`a candidate that crashed does not vote for another one in the same term, with ${name}`, () => {
-      const cluster = newCluster({ voters: [1, 2, 3], ...mode });
+      const cluster = newCluster({ ...plainElections, voters: [1, 2, 3], ...mode });
       act(cluster, 1, campaign);
       work(cluster, 1);
       crash(cluster, 1);
@@ -171,7 +172,7 @@ describe('§5.5, thesis 3.8', () => {
   });
 
   it('a vote whose write was lost was not given', () => {
-    const cluster = newCluster({ voters: [1, 2, 3], asyncStorageWrites: true });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     deliver(cluster, voteRequestOf({ from: 2, to: 1, term: 2 }, start));
     turn(cluster, 1);
     crash(cluster, 1);
@@ -183,7 +184,7 @@ describe('§5.5, thesis 3.8', () => {
   });
 
   it('an entry whose write was lost was not acknowledged', () => {
-    const cluster = ledCluster({ asyncStorageWrites: true });
+    const cluster = ledCluster();
     replicaOf(cluster, 2).isDiskStalled = true;
     replicaOf(cluster, 3).isDiskStalled = true;
     proposeTexts(cluster, 1, 'a');
@@ -195,7 +196,7 @@ describe('§5.5, thesis 3.8', () => {
   });
 
   it('an acknowledgement leaves only with the write that it is about', () => {
-    const cluster = newCluster({ voters: [1, 2, 3], asyncStorageWrites: true });
+    const cluster = newCluster({ voters: [1, 2, 3] });
     const previous = { index: 2, term: 2 };
     const route = { from: 2, to: 1, term: 2 };
     deliver(cluster, appendOf(route, { previous: start, entries: [entryOf(2, 2)] }));
@@ -212,7 +213,7 @@ describe('§5.5, thesis 3.8', () => {
   });
 
   it('a candidate that a crash made forget its campaign does not lead that term with a shorter log', () => {
-    const cluster = newCluster({ voters: [1, 2, 3], asyncStorageWrites: true });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     const route = { from: 2, to: 1, term: 1 };
     replicaOf(cluster, 1).isDiskStalled = true;
     deliver(cluster, appendOf(route, { previous: start, entries: [entryOf(2, 1), entryOf(3, 1)] }));
@@ -232,7 +233,7 @@ describe('§5.5, thesis 3.8', () => {
   });
 
   it('a leader’s own entries count only once they are durable', () => {
-    const cluster = newCluster({ voters: [1], asyncStorageWrites: true });
+    const cluster = newCluster({ voters: [1] });
     elect(cluster, 1);
     replicaOf(cluster, 1).isDiskStalled = true;
     proposeTexts(cluster, 1, 'a');
@@ -247,7 +248,8 @@ describe('§5.5, thesis 3.8', () => {
     it(`a crash after a turn was ${end} loses no committed entry, at the leader or at a follower`, () => {
       for (const victim of [1, 2]) {
         for (let turns = 0; turns < 6; turns++) {
-          const cluster = ledCluster();
+          // Only a synchronous turn has these stages.
+          const cluster = ledCluster({ asyncStorageWrites: false });
           proposeTexts(cluster, 1, 'a');
           settle(cluster);
           proposeTexts(cluster, 1, 'b');
@@ -301,7 +303,7 @@ describe('§5.5, thesis 3.8', () => {
   });
 
   it('an acknowledgement of before a crash does not count for the leader of a later term', () => {
-    const cluster = ledCluster();
+    const cluster = ledCluster(plainElections);
     proposeTexts(cluster, 1, 'a');
     work(cluster, 1);
     crash(cluster, 1);

@@ -20,6 +20,7 @@ import {
   newCluster,
   partition,
   pass,
+  plainElections,
   replicaOf,
   settle,
   stateOf,
@@ -57,7 +58,7 @@ describe('§5.2', () => {
   });
 
   it('a follower that hears nothing for an election timeout enters a new term, votes for itself and asks all', () => {
-    const cluster = newCluster({ voters: [1, 2, 3] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     ticksToCampaign(cluster, 1);
     const { role, currentTerm, votedFor } = stateOf(cluster, 1);
     assert.deepEqual(
@@ -71,7 +72,7 @@ describe('§5.2', () => {
   });
 
   it('a replica stays a follower as long as it hears a leader', () => {
-    const cluster = newCluster({ voters: [1, 2, 3] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     for (let i = 0; i < 100; i++) {
       tickOne(cluster, 1);
       deliver(cluster, heartbeatOf({ from: 2, to: 1, term: 2 }));
@@ -92,7 +93,7 @@ describe('§5.2', () => {
   });
 
   it('a new leader speaks at once, so that nobody else campaigns', () => {
-    const cluster = newCluster({ voters: [1, 2, 3] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     act(cluster, 1, campaign);
     settle(cluster);
     assert.deepEqual(leadersOf(cluster), [1]);
@@ -103,7 +104,7 @@ describe('§5.2', () => {
     it(`of ${count} voters exactly a majority elects a leader`, () => {
       const needed = Math.floor(count / 2) + 1;
       for (const granted of [needed - 1, needed]) {
-        const cluster = newCluster({ voters: upTo(count) });
+        const cluster = newCluster({ ...plainElections, voters: upTo(count) });
         cluster.isLost = () => true;
         act(cluster, 1, campaign);
         work(cluster, 1);
@@ -119,7 +120,7 @@ describe('§5.2', () => {
   it('two disjoint groups of voters are never both a quorum', () => {
     for (const count of upTo(9)) {
       const half = Math.floor(count / 2);
-      const cluster = newCluster({ voters: upTo(count) });
+      const cluster = newCluster({ ...plainElections, voters: upTo(count) });
       partition(cluster, upTo(half));
       for (const id of [1, half + 1]) if (id <= count) act(cluster, id, campaign);
       settle(cluster);
@@ -140,7 +141,7 @@ describe('§5.2', () => {
   });
 
   it('a replica without members elects nobody', () => {
-    const cluster = newCluster({ voters: [], strangers: [1] });
+    const cluster = newCluster({ ...plainElections, voters: [], strangers: [1] });
     act(cluster, 1, campaign);
     tickOne(cluster, 1, 100);
     settle(cluster);
@@ -149,14 +150,14 @@ describe('§5.2', () => {
   });
 
   it('a learner does not campaign', () => {
-    const cluster = newCluster({ voters: [1, 2], learners: [3] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2], learners: [3] });
     tickOne(cluster, 3, 100);
     act(cluster, 3, campaign);
     assert.equal(stateOf(cluster, 3).role, 'follower');
   });
 
   it("a learner's vote does not count", () => {
-    const cluster = newCluster({ voters: [1, 2, 3], learners: [4, 5] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3], learners: [4, 5] });
     cluster.isLost = () => true;
     act(cluster, 1, campaign);
     work(cluster, 1);
@@ -165,7 +166,7 @@ describe('§5.2', () => {
   });
 
   it('a vote is given once in a term, to whoever asks first', () => {
-    const cluster = newCluster({ voters: [1, 2, 3] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     deliver(cluster, voteRequestOf({ from: 2, to: 1, term: 2 }, start));
     deliver(cluster, voteRequestOf({ from: 3, to: 1, term: 2 }, start));
     work(cluster, 1);
@@ -180,7 +181,7 @@ describe('§5.2', () => {
   });
 
   it('the same candidate that asks again gets the same vote', () => {
-    const cluster = newCluster({ voters: [1, 2, 3] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     for (let i = 0; i < 2; i++) deliver(cluster, voteRequestOf({ from: 2, to: 1, term: 2 }, start));
     work(cluster, 1);
     const answers = intercept(cluster, 'requestVoteResponse');
@@ -191,7 +192,7 @@ describe('§5.2', () => {
   });
 
   it('a candidate that gives up within its term keeps its vote', () => {
-    const cluster = newCluster({ voters: [1, 2, 3] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     act(cluster, 1, campaign);
     deliver(cluster, heartbeatOf({ from: 2, to: 1, term: 2 }));
     assert.equal(stateOf(cluster, 1).role, 'follower');
@@ -201,7 +202,7 @@ describe('§5.2', () => {
   });
 
   it('a candidate follows the leader that its term has', () => {
-    const cluster = newCluster({ voters: [1, 2, 3] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     act(cluster, 1, campaign);
     deliver(cluster, appendOf({ from: 2, to: 1, term: 2 }, { previous: start }));
     assert.equal(stateOf(cluster, 1).role, 'follower');
@@ -209,14 +210,14 @@ describe('§5.2', () => {
   });
 
   it('a candidate goes on in spite of a leader of an earlier term', () => {
-    const cluster = newCluster({ voters: [1, 2, 3] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     act(cluster, 1, campaign);
     deliver(cluster, appendOf({ from: 2, to: 1, term: 1 }, { previous: start }));
     assert.equal(stateOf(cluster, 1).role, 'candidate');
   });
 
   it('a candidate that a majority refuses follows again', () => {
-    const cluster = newCluster({ voters: [1, 2, 3] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     act(cluster, 1, campaign);
     work(cluster, 1);
     for (const from of [2, 3])
@@ -225,7 +226,7 @@ describe('§5.2', () => {
   });
 
   it("a voter's first answer counts, whatever it says later", () => {
-    const cluster = newCluster({ voters: [1, 2, 3, 4, 5] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3, 4, 5] });
     cluster.isLost = () => true;
     act(cluster, 1, campaign);
     work(cluster, 1);
@@ -238,7 +239,7 @@ describe('§5.2', () => {
   });
 
   it('a split vote ends with a campaign in the next term', () => {
-    const cluster = newCluster({ voters: [1, 2, 3, 4] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3, 4] });
     act(cluster, 1, campaign);
     act(cluster, 2, campaign);
     for (const id of [1, 2]) work(cluster, id);
@@ -255,7 +256,7 @@ describe('§5.2', () => {
   for (const preVote of [false, true]) {
     const kind = preVote ? 'pre-votes' : 'campaigns';
     it(`the election timeout is drawn again for each of ${kind}, from one to two timeouts`, () => {
-      const cluster = newCluster({ voters: [1, 2, 3], preVote });
+      const cluster = newCluster({ voters: [1, 2, 3], preVote, checkQuorum: false });
       const drawn = Array.from({ length: 60 }, () => ticksToCampaign(cluster, 1));
       assert.ok(
         drawn.every((ticks) => ticks >= 10 && ticks < 20),
@@ -266,13 +267,13 @@ describe('§5.2', () => {
   }
 
   it('replicas of one group draw different timeouts', () => {
-    const cluster = newCluster({ voters: upTo(9) });
+    const cluster = newCluster({ ...plainElections, voters: upTo(9) });
     const drawn = upTo(9).map((id) => ticksToCampaign(cluster, id));
     assert.ok(new Set(drawn).size >= 4, `drawn: ${drawn}`);
   });
 
   it('giving a vote restarts the election timer, refusing one does not', () => {
-    const cluster = newCluster({ voters: [1, 2, 3] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     deliver(cluster, voteRequestOf({ from: 2, to: 1, term: 2 }, start));
     tickOne(cluster, 1, 5);
     deliver(cluster, voteRequestOf({ from: 3, to: 1, term: 2 }, start));
@@ -282,7 +283,7 @@ describe('§5.2', () => {
   });
 
   it("the candidate's time begins again when the vote is durable", () => {
-    const cluster = newCluster({ voters: [1, 2, 3] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     deliver(cluster, voteRequestOf({ from: 2, to: 1, term: 2 }, start));
     tickOne(cluster, 1, 9);
     act(cluster, 1, restartElectionTimer);
@@ -291,7 +292,7 @@ describe('§5.2', () => {
   });
 
   it('a vote is durable before it is given', () => {
-    const cluster = newCluster({ voters: [1, 2, 3], asyncStorageWrites: true });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     replicaOf(cluster, 1).isDiskStalled = true;
     deliver(cluster, voteRequestOf({ from: 2, to: 1, term: 2 }, start));
     work(cluster, 1);
@@ -305,7 +306,7 @@ describe('§5.2', () => {
   });
 
   it('a candidate leads only after its own vote is durable, whoever else voted for it', () => {
-    const cluster = newCluster({ voters: [1, 2, 3], asyncStorageWrites: true });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     replicaOf(cluster, 1).isDiskStalled = true;
     act(cluster, 1, campaign);
     settle(cluster);
@@ -317,7 +318,7 @@ describe('§5.2', () => {
   });
 
   it('a crash in the campaign does not lead to a second leadership of the same term', () => {
-    const cluster = newCluster({ voters: [1, 2, 3], asyncStorageWrites: true });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     replicaOf(cluster, 1).isDiskStalled = true;
     act(cluster, 1, campaign);
     settle(cluster);
@@ -330,7 +331,7 @@ describe('§5.2', () => {
   });
 
   it('a vote does not count for a log that is behind the voter', () => {
-    const cluster = newCluster({ voters: [1, 2, 3] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     cluster.isLost = () => true;
     act(cluster, 1, campaign);
     work(cluster, 1);
@@ -345,7 +346,7 @@ describe('§5.2', () => {
 describe('priority', () => {
   it('a lower one waits for whole timeouts more', () => {
     const optionsOf = { 1: { priority: 3 }, 2: { priority: 2 }, 3: { priority: 1 } };
-    const cluster = newCluster({ voters: [1, 2, 3], optionsOf });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3], optionsOf });
     assert.ok(ticksToCampaign(cluster, 1) < 20);
     const second = ticksToCampaign(cluster, 2);
     assert.ok(second >= 20 && second < 30, `${second}`);
@@ -354,7 +355,11 @@ describe('priority', () => {
   });
 
   it('zero campaigns last', () => {
-    const cluster = newCluster({ voters: [1, 2], optionsOf: { 2: { priority: 0 } } });
+    const cluster = newCluster({
+      ...plainElections,
+      voters: [1, 2],
+      optionsOf: { 2: { priority: 0 } },
+    });
     const ticks = ticksToCampaign(cluster, 2);
     assert.ok(ticks >= 40 && ticks < 50, `${ticks}`);
   });
@@ -368,7 +373,7 @@ describe('priority', () => {
 
 describe('forgetting a leader', () => {
   it('frees a follower to vote for another one in the same term of stickiness', () => {
-    const cluster = ledCluster({ checkQuorum: true });
+    const cluster = ledCluster({ checkQuorum: true, preVote: false });
     partition(cluster, [1]);
     act(cluster, 2, campaign);
     settle(cluster);

@@ -24,6 +24,7 @@ import {
   ledCluster,
   partition,
   pass,
+  plainElections,
   proposeChange,
   proposeTexts,
   remove,
@@ -98,7 +99,7 @@ describe('thesis 4.1: one server at a time', () => {
   });
 
   it('a new leader takes no change before everything it inherited is applied', () => {
-    const cluster = ledCluster({ strangers: [4], asyncStorageWrites: true });
+    const cluster = ledCluster({ ...plainElections, strangers: [4] });
     proposeChange(cluster, 1, [addVoter(4)]);
     work(cluster, 1);
     for (const append of intercept(cluster, 'appendEntries')) deliver(cluster, append);
@@ -263,7 +264,8 @@ describe('thesis 4.2.2: removing the current leader', () => {
   });
 
   it('who stays learns from a vote answer that the removal is committed, and leads alone', () => {
-    const cluster = ledCluster();
+    // A synchronous turn stores and applies too, so the test can stop between two entries.
+    const cluster = ledCluster({ asyncStorageWrites: false });
     // 2 gets entries 3 (into the joint configuration) and 4 (out of it), but not that 4 is
     // committed.
     cluster.isLost = (message) =>
@@ -308,7 +310,7 @@ describe('thesis 4.2.2: removing the current leader', () => {
 
 describe('thesis 4.2.3: disruptive servers', () => {
   it('a removed server that campaigns does not disturb those who hear their leader', () => {
-    const cluster = ledCluster({ checkQuorum: true });
+    const cluster = ledCluster({ preVote: false });
     partition(cluster, [3]);
     proposeChange(cluster, 1, [remove(3)]);
     settle(cluster);
@@ -342,7 +344,7 @@ describe('thesis 4.2.3: disruptive servers', () => {
   });
 
   it('whoever hears a leader ignores a candidate, unless the leader itself hands over', () => {
-    const cluster = ledCluster({ checkQuorum: true });
+    const cluster = ledCluster({ checkQuorum: true, preVote: false });
     const request = voteRequestOf({ from: 3, to: 2, term: 9 }, { index: 9, term: 2 });
     deliver(cluster, request);
     assert.equal(stateOf(cluster, 2).currentTerm, 2);
@@ -413,7 +415,7 @@ describe('§6, thesis 4.3: arbitrary changes by joint consensus', () => {
       [2, 3],
       [4, 5],
     ]) {
-      const cluster = ledCluster({ strangers: [4, 5] });
+      const cluster = ledCluster({ ...plainElections, strangers: [4, 5] });
       proposeChange(
         cluster,
         1,
@@ -461,7 +463,7 @@ describe('§6, thesis 4.3: arbitrary changes by joint consensus', () => {
   });
 
   it('a joint configuration is left after a transfer that came to nothing, without new proposals', () => {
-    const cluster = ledCluster({ strangers: [4] });
+    const cluster = ledCluster({ ...plainElections, strangers: [4] });
     proposeChange(cluster, 1, [addVoter(4), remove(3)]);
     // While the change is on its way, leadership is offered to somebody who cannot be reached.
     act(cluster, 1, (state) => transferLeadership(state, 3));
@@ -484,7 +486,7 @@ describe('§6, thesis 4.3: arbitrary changes by joint consensus', () => {
   });
 
   it('a replica with a committed change that it has not applied does not campaign', () => {
-    const cluster = ledCluster({ strangers: [4], asyncStorageWrites: true });
+    const cluster = ledCluster({ ...plainElections, strangers: [4] });
     proposeChange(cluster, 1, [addVoter(4)]);
     // Replica 2 learns that the change is committed, and cannot apply it: its disk hangs.
     work(cluster, 1);
@@ -528,7 +530,8 @@ describe('thesis 4.4: availability during changes', () => {
   });
 
   it('a group survives the loss of a voter, its removal, and a new one in its place', () => {
-    const cluster = ledCluster({ strangers: [4] });
+    // In the end, 4 needs the vote of the leader, which a check of the quorum would deny it.
+    const cluster = ledCluster({ strangers: [4], checkQuorum: false });
     crash(cluster, 3);
     proposeChange(cluster, 1, [remove(3)]);
     settle(cluster);

@@ -38,7 +38,7 @@ function appendsTo(cluster: CoreCluster, to: number) {
 
 describe('thesis 10.2.1: writing in parallel', () => {
   it('the leader sends entries before it has stored them', () => {
-    const cluster = ledCluster({ asyncStorageWrites: true });
+    const cluster = ledCluster();
     replicaOf(cluster, 1).isDiskStalled = true;
     proposeTexts(cluster, 1, 'a');
     assert.equal(appendsTo(cluster, 2)[0]?.entries.length, 1);
@@ -46,7 +46,7 @@ describe('thesis 10.2.1: writing in parallel', () => {
   });
 
   it('an entry may be committed before the leader itself has stored it', () => {
-    const cluster = ledCluster({ asyncStorageWrites: true });
+    const cluster = ledCluster();
     replicaOf(cluster, 1).isDiskStalled = true;
     proposeTexts(cluster, 1, 'a');
     settle(cluster);
@@ -55,7 +55,7 @@ describe('thesis 10.2.1: writing in parallel', () => {
   });
 
   it('with two voters the leader’s own disk is needed', () => {
-    const cluster = ledCluster({ voters: [1, 2], asyncStorageWrites: true });
+    const cluster = ledCluster({ voters: [1, 2] });
     replicaOf(cluster, 1).isDiskStalled = true;
     proposeTexts(cluster, 1, 'a');
     settle(cluster);
@@ -66,7 +66,7 @@ describe('thesis 10.2.1: writing in parallel', () => {
   });
 
   it('a heartbeat is answered although the disk hangs; an append is not', () => {
-    const cluster = ledCluster({ asyncStorageWrites: true });
+    const cluster = ledCluster();
     replicaOf(cluster, 2).isDiskStalled = true;
     proposeTexts(cluster, 1, 'a');
     tickOne(cluster, 1, 2);
@@ -78,7 +78,7 @@ describe('thesis 10.2.1: writing in parallel', () => {
   });
 
   it('requests to the store are carried out one by one, and each answers for itself', () => {
-    const cluster = ledCluster({ asyncStorageWrites: true });
+    const cluster = ledCluster();
     replicaOf(cluster, 1).isDiskStalled = true;
     proposeTexts(cluster, 1, 'a');
     turn(cluster, 1);
@@ -93,7 +93,7 @@ describe('thesis 10.2.1: writing in parallel', () => {
   });
 
   it('what a Ready gave out never changes afterwards', () => {
-    const cluster = ledCluster({ asyncStorageWrites: true });
+    const cluster = ledCluster();
     const ready = act(cluster, 1, takeReady);
     const before = JSON.stringify(ready);
     proposeTexts(cluster, 1, 'a');
@@ -103,7 +103,7 @@ describe('thesis 10.2.1: writing in parallel', () => {
   });
 
   it('nothing is given out twice', () => {
-    const cluster = ledCluster({ asyncStorageWrites: true });
+    const cluster = ledCluster();
     proposeTexts(cluster, 1, 'a');
     const first = act(cluster, 1, takeReady);
     assert.equal(first.entries.length, 1);
@@ -257,7 +257,7 @@ describe('limits', () => {
   });
 
   it('so many bytes are being applied at one time, and one entry at least', () => {
-    const cluster = ledCluster({ asyncStorageWrites: true, applyingBytesMax: 100 });
+    const cluster = ledCluster({ applyingBytesMax: 100 });
     const before = replicaOf(cluster, 1).machine.index;
     for (let i = 0; i < 5; i++) proposeTexts(cluster, 1, 'x'.repeat(34));
     for (let round = 0; round < 6; round++) {
@@ -287,7 +287,7 @@ describe('limits', () => {
   });
 
   it('memory is given back only for entries that are stored and handed over to be applied', () => {
-    const cluster = ledCluster({ asyncStorageWrites: true });
+    const cluster = ledCluster();
     replicaOf(cluster, 1).isDiskStalled = true;
     proposeTexts(cluster, 1, 'a', 'b');
     settle(cluster);

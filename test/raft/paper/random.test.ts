@@ -8,11 +8,11 @@ import { describe, it } from 'node:test';
 import { randomRun } from '../../support/core-schedule.ts';
 import { seedsOf } from '../../support/test-size.ts';
 
-const seeds = seedsOf(12, 5_000);
-
 describe('Figure 3: whatever fails, the safety rules hold, and a healed group goes on', () => {
   for (const replicaCount of [3, 5]) {
     for (const asyncStorageWrites of [false, true]) {
+      // Every node stores asynchronously, so that mode gets most of the seeds.
+      const seeds = asyncStorageWrites ? seedsOf(18, 7_500) : seedsOf(6, 2_500);
       const mode = asyncStorageWrites ? 'asynchronous' : 'synchronous';
       it(`with ${replicaCount} replicas and ${mode} storage${replicaCount > 3 ? ' (slow)' : ''}`, () => {
         let committed = 0;

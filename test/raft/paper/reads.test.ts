@@ -18,6 +18,7 @@ import {
   newCluster,
   partition,
   pass,
+  plainElections,
   proposeTexts,
   replicaOf,
   settle,
@@ -103,7 +104,7 @@ describe('§8, thesis 6.4: the read index', () => {
   });
 
   it('a new leader answers no read before an entry of its own term is committed', () => {
-    const cluster = newCluster({ voters: [1, 2, 3] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     cluster.isLost = ({ type }) => type === 'appendEntries';
     act(cluster, 1, campaign);
     settle(cluster);
@@ -191,7 +192,7 @@ describe('§8, thesis 6.4: the read index', () => {
   });
 
   it('a single voter answers at once, but not before it committed in its term', () => {
-    const cluster = newCluster({ voters: [1], asyncStorageWrites: true });
+    const cluster = newCluster({ ...plainElections, voters: [1] });
     act(cluster, 1, campaign);
     turn(cluster, 1);
     workDisk(cluster, 1);
@@ -207,7 +208,7 @@ describe('§8, thesis 6.4: the read index', () => {
   });
 
   it('without a known leader a question is refused', () => {
-    const cluster = newCluster({ voters: [1, 2, 3] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     assert.equal(ask(cluster, 1, 7), 'dropped');
     act(cluster, 1, campaign);
     assert.equal(ask(cluster, 1, 8), 'dropped');
@@ -226,7 +227,7 @@ describe('§8, thesis 6.4: the read index', () => {
   });
 
   it('at most so many questions wait: the next one is refused, also when one round carries many', () => {
-    const cluster = newCluster({ voters: [1, 2, 3], pendingReadsMax: 3 });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3], pendingReadsMax: 3 });
     cluster.isLost = ({ type }) => type === 'appendEntries';
     act(cluster, 1, campaign);
     settle(cluster);

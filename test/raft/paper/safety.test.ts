@@ -21,6 +21,7 @@ import {
   newCluster,
   partition,
   pass,
+  plainElections,
   proposeTexts,
   replicaOf,
   settle,
@@ -73,7 +74,7 @@ describe('§5.4.1', () => {
   inBothModes((name, mode) => {
     it(`every later leader has what was committed, whoever it is, with ${name}`, () => {
       for (const candidate of [2, 3, 4, 5]) {
-        const cluster = ledCluster({ ...mode, voters: [1, 2, 3, 4, 5] });
+        const cluster = ledCluster({ ...plainElections, ...mode, voters: [1, 2, 3, 4, 5] });
         partition(cluster, [4, 5]);
         proposeTexts(cluster, 1, 'kept');
         settle(cluster);
@@ -95,7 +96,7 @@ describe('§5.4.1', () => {
 
 describe('§5.4.2', () => {
   it('a leader does not commit an older term’s entry by counting', () => {
-    const cluster = newCluster({ voters: [1, 2, 3, 4, 5] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3, 4, 5] });
     giveLog(cluster, 1, [2], { term: 3 });
     cluster.isLost = () => true;
     act(cluster, 1, campaign);
@@ -205,7 +206,7 @@ describe('§5.4.3', () => {
   });
 
   it('a leader whose disk lags commits what its followers store, and applies it when it has it too', () => {
-    const cluster = ledCluster({ asyncStorageWrites: true });
+    const cluster = ledCluster();
     replicaOf(cluster, 1).isDiskStalled = true;
     proposeTexts(cluster, 1, 'a');
     settle(cluster);
@@ -225,7 +226,7 @@ describe('§5.4.3', () => {
  * the votes of 2 and 3. 4 and 5 are cut off.
  */
 function figure8(mode: { readonly asyncStorageWrites: boolean }): CoreCluster {
-  const cluster = newCluster({ voters: [1, 2, 3, 4, 5], ...mode });
+  const cluster = newCluster({ ...plainElections, voters: [1, 2, 3, 4, 5], ...mode });
   for (const id of [1, 2]) giveLog(cluster, id, [2], { term: 3 });
   giveLog(cluster, 5, [3], { term: 3 });
   cluster.isLost = ({ from, to }) => from > 3 || to > 3;

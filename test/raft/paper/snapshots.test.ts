@@ -9,6 +9,7 @@ import { emptyConfState } from '../../../src/raft/types.ts';
 import {
   act,
   type CoreCluster,
+  type CoreOptions,
   compact,
   crash,
   deliver,
@@ -42,8 +43,8 @@ import {
 const three = { ...emptyConfState, voters: [1, 2, 3] };
 
 /** Leader 1 has compacted what replica 3 lacks. */
-function clusterWithLaggard(mode: { readonly asyncStorageWrites: boolean }): CoreCluster {
-  const cluster = ledCluster(mode);
+function clusterWithLaggard(options: CoreOptions = {}): CoreCluster {
+  const cluster = ledCluster(options);
   partition(cluster, [3]);
   proposeTexts(cluster, 1, 'a', 'b');
   settle(cluster);
@@ -192,7 +193,7 @@ describe('§7', () => {
   });
 
   it('appends that arrive while a snapshot is being installed wait for it', () => {
-    const cluster = newCluster({ voters: [1, 2, 3], asyncStorageWrites: true });
+    const cluster = newCluster({ voters: [1, 2, 3] });
     const route = { from: 2, to: 1, term: 2 };
     const position = { index: 5, term: 2 };
     deliver(cluster, snapshotOf(route, { position, confState: three, texts: ['s'] }));
@@ -209,7 +210,7 @@ describe('§7', () => {
   });
 
   it('while it installs a snapshot a replica does not campaign', () => {
-    const cluster = newCluster({ voters: [1, 2, 3], asyncStorageWrites: true });
+    const cluster = newCluster({ voters: [1, 2, 3] });
     const position = { index: 5, term: 2 };
     deliver(cluster, snapshotOf({ from: 2, to: 1, term: 2 }, { position, confState: three }));
     tickOne(cluster, 1, 50);
@@ -242,7 +243,7 @@ describe('§7', () => {
 
 describe('§7: the snapshot state is left', () => {
   it('nothing else is sent while a snapshot is on the way', () => {
-    const cluster = clusterWithLaggard({ asyncStorageWrites: false });
+    const cluster = clusterWithLaggard();
     sendSnapshot(cluster);
     assert.equal(progressOf(cluster).state, 'snapshot');
     proposeTexts(cluster, 1, 'd');
@@ -251,7 +252,7 @@ describe('§7: the snapshot state is left', () => {
   });
 
   it('when the replica confirms it', () => {
-    const cluster = clusterWithLaggard({ asyncStorageWrites: false });
+    const cluster = clusterWithLaggard();
     deliver(cluster, sendSnapshot(cluster));
     settle(cluster);
     assert.equal(progressOf(cluster).state, 'replicate');
@@ -259,7 +260,7 @@ describe('§7: the snapshot state is left', () => {
   });
 
   it('when the sending failed', () => {
-    const cluster = clusterWithLaggard({ asyncStorageWrites: false });
+    const cluster = clusterWithLaggard();
     sendSnapshot(cluster);
     act(cluster, 1, (state) => reportSnapshot(state, 3, false));
     assert.equal(progressOf(cluster).state, 'probe');
@@ -268,7 +269,7 @@ describe('§7: the snapshot state is left', () => {
   });
 
   it('when the connection was lost', () => {
-    const cluster = clusterWithLaggard({ asyncStorageWrites: false });
+    const cluster = clusterWithLaggard();
     sendSnapshot(cluster);
     act(cluster, 1, (state) => reportUnreachable(state, 3));
     assert.equal(progressOf(cluster).state, 'probe');
@@ -277,7 +278,7 @@ describe('§7: the snapshot state is left', () => {
   });
 
   it('when it was sent and the answer got lost', () => {
-    const cluster = clusterWithLaggard({ asyncStorageWrites: false });
+    const cluster = clusterWithLaggard();
     deliver(cluster, sendSnapshot(cluster));
     work(cluster, 3);
     intercept(cluster, 'appendEntriesResponse', { from: 3 });
@@ -288,7 +289,8 @@ describe('§7: the snapshot state is left', () => {
   });
 
   it('when nothing is heard of it for too long', () => {
-    const cluster = clusterWithLaggard({ asyncStorageWrites: false });
+    // Only the leader's time passes, so a check of its quorum would depose it.
+    const cluster = clusterWithLaggard({ checkQuorum: false });
     sendSnapshot(cluster);
     tickOne(cluster, 1, 29 - progressOf(cluster).snapshotTicks);
     assert.equal(progressOf(cluster).state, 'snapshot');
@@ -299,7 +301,7 @@ describe('§7: the snapshot state is left', () => {
   });
 
   it('when the receiver crashed with it', () => {
-    const cluster = clusterWithLaggard({ asyncStorageWrites: true });
+    const cluster = clusterWithLaggard();
     deliver(cluster, sendSnapshot(cluster));
     crash(cluster, 3);
     restart(cluster, 3);
@@ -308,7 +310,7 @@ describe('§7: the snapshot state is left', () => {
   });
 
   it('when the replica caught up in another way', () => {
-    const cluster = clusterWithLaggard({ asyncStorageWrites: false });
+    const cluster = clusterWithLaggard();
     sendSnapshot(cluster);
     deliver(cluster, ackOf({ from: 3, to: 1, term: 2 }, 5));
     assert.equal(progressOf(cluster).state, 'replicate');

@@ -18,6 +18,7 @@ import {
   newCluster,
   partition,
   pass,
+  plainElections,
   proposeTexts,
   restart,
   settle,
@@ -56,7 +57,7 @@ describe('§5.1', () => {
   });
 
   it('a follower adopts a later term from any message', () => {
-    const cluster = newCluster({ voters: [1, 2, 3] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     deliver(cluster, heartbeatOf({ from: 2, to: 1, term: 7 }));
     assert.equal(stateOf(cluster, 1).currentTerm, 7);
     deliver(cluster, voteRequestOf({ from: 3, to: 1, term: 9 }, { index: 1, term: 1 }));
@@ -72,7 +73,7 @@ describe('§5.1', () => {
   });
 
   it('a candidate that hears of a later term follows at once', () => {
-    const cluster = newCluster({ voters: [1, 2, 3] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     act(cluster, 1, campaign);
     deliver(cluster, voteOf({ from: 2, to: 1, term: 4 }, { rejected: true }));
     assert.equal(stateOf(cluster, 1).role, 'follower');
@@ -80,7 +81,7 @@ describe('§5.1', () => {
   });
 
   it('adopting a later term clears the vote of the earlier one', () => {
-    const cluster = newCluster({ voters: [1, 2, 3] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     act(cluster, 1, campaign);
     assert.equal(stateOf(cluster, 1).votedFor, 1);
     deliver(cluster, heartbeatOf({ from: 2, to: 1, term: 3 }));
@@ -114,7 +115,7 @@ describe('§5.1', () => {
   });
 
   it('a candidate of an earlier term is told of the present one by the refusal', () => {
-    const cluster = ledCluster({ checkQuorum: true });
+    const cluster = ledCluster({ checkQuorum: true, preVote: false });
     deliver(cluster, voteRequestOf({ from: 3, to: 1, term: 1 }, { index: 9, term: 1 }));
     settle(cluster);
     const refusal = cluster.sent.findLast(({ type }) => type === 'requestVoteResponse');
@@ -154,7 +155,7 @@ describe('§5.1', () => {
   });
 
   it('a term has at most one leader even when two campaigned in it', () => {
-    const cluster = newCluster({ voters: [1, 2, 3] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     act(cluster, 1, campaign);
     act(cluster, 2, campaign);
     settle(cluster);
@@ -164,7 +165,7 @@ describe('§5.1', () => {
   });
 
   it('votes count only in the term they were given in', () => {
-    const cluster = newCluster({ voters: [1, 2, 3] });
+    const cluster = newCluster({ ...plainElections, voters: [1, 2, 3] });
     act(cluster, 1, campaign);
     letAnswer(cluster);
     const stale = intercept(cluster, 'requestVoteResponse', { to: 1 });

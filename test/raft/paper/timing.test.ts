@@ -12,6 +12,7 @@ import {
   newCluster,
   partition,
   pass,
+  plainElections,
   settle,
   stateOf,
   tickOne,
@@ -31,7 +32,8 @@ describe('§5.6', () => {
   });
 
   it('a group that hears its leader keeps it for ever', () => {
-    const cluster = ledCluster();
+    // A needless pre-vote would fail, and so leave no trace.
+    const cluster = ledCluster(plainElections);
     pass(cluster, 500);
     assert.deepEqual(leadersOf(cluster), [1]);
     assert.equal(stateOf(cluster, 1).currentTerm, 2);
