@@ -1,6 +1,7 @@
 // A bank in the simulator. Its snapshot forgets which accounts are closed. Tests of the state
-// machine alone do not notice, but replicas that restart or catch up differ from the others. Run it
-// with: node --test bank.test.ts
+// machine alone do not notice, but replicas that restart or catch up differ from the others.
+//
+//   npm run example -- bank
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

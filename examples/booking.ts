@@ -1,7 +1,7 @@
 // A booking service in two versions. Seats are held until they are paid or the hold ends, and each
-// booking gets a mail. Start a, b and c with a port each; later restart them with version 2.
+// booking gets a mail. To see an upgrade, start a, b and c alone with version 1, and then with 2.
 //
-//   npm run build && node examples/booking.ts a 7131 1
+//   npm run example -- booking            (one node, with its port and version: booking a 7131 1)
 //   curl 127.0.0.1:7131/book -d '{ "show": "hamlet", "id": "b1", "seats": 2 }'
 
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';

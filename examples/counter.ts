@@ -2,7 +2,7 @@
 // numbers in the same order. Acknowledged additions are on disk: run the program again, and the
 // total continues from there.
 //
-//   npm run build && node examples/counter.ts
+//   npm run example -- counter
 
 import { defineMachine, openNode } from 'kommander';
 

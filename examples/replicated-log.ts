@@ -1,7 +1,7 @@
 // A replicated log on three nodes. The leader appends an entry twice a second, and every node
 // prints the committed entries with their hybrid timestamps. Ctrl-C ends it.
 //
-//   npm run build && node examples/replicated-log.ts --wal sqlite --transport rest
+//   npm run example -- replicated-log --wal sqlite --transport rest
 //
 // For three processes, add `--node a`, `--node b` and `--node c` in three terminals. Kill the
 // leader: another node takes over. Start it again: it catches up, unless its log was in memory.

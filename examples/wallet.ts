@@ -1,8 +1,8 @@
 // A wallet in two versions: transfers between accounts, unique e-mail addresses, and a checkout
-// that pays, books a parcel and waits for it. Start a, b and c with a port each; later restart them
-// with version 2.
+// that pays, books a parcel and waits for it. To see an upgrade, start a, b and c alone with
+// version 1, and then with 2.
 //
-//   npm run build && node examples/wallet.ts a 7141 1
+//   npm run example -- wallet            (one node, with its port and version: wallet a 7141 1)
 //   npx kommander call wallet open '{"account":"ada","email":"ada@example.com"}' --url http://127.0.0.1:7141
 
 import { setTimeout } from 'node:timers/promises';

@@ -1,7 +1,7 @@
 // All recipes together, on three nodes in memory. The leader hands out jobs, every node works on
 // them, a lock guards the printer, and a watcher sees the results.
 //
-//   npm run build && node examples/workers.ts
+//   npm run example -- workers
 
 import type { KommanderNode } from 'kommander';
 import { openRecipes, type Recipes, type RunningJob, recipeMachine } from 'kommander/recipes';

@@ -182,13 +182,29 @@ export function tool(packageName, command) {
  * @param {string} [cwd]
  */
 export function become(args, cwd = root) {
-  const child = spawn(nodePath(), args, { cwd, stdio: 'inherit' });
+  becomeAll([args], cwd);
+}
+
+/**
+ * As `become`, for several programs. The end of one does not end the others, so that a user can
+ * kill a node. This process ends with the last one, and fails if any has failed.
+ *
+ * @param {readonly (readonly string[])[]} programs
+ * @param {string} [cwd]
+ */
+export function becomeAll(programs, cwd = root) {
+  const children = programs.map((args) => {
+    const child = spawn(nodePath(), args, { cwd, stdio: 'inherit' });
+    const shown = args.join(' ').replace(root + path.sep, '');
+    if (programs.length > 1) note(`process ${child.pid} runs ${shown}`);
+    return child;
+  });
   for (const signal of /** @type {const} */ (['SIGINT', 'SIGTERM', 'SIGHUP'])) {
     process.on(signal, () => {
       // A terminal sends Ctrl-C to the child as well; a second one could mean "at once" to it.
       const isFromTerminal = signal === 'SIGINT' && (process.stdin.isTTY || process.stdout.isTTY);
       // On Windows every signal comes from the console, and `kill` would end the child at once.
-      if (!isFromTerminal && !isWindows) child.kill(signal);
+      if (!isFromTerminal && !isWindows) for (const child of children) child.kill(signal);
     });
   }
   // npm passes a SIGTERM to the shell between us, which dies of it without a word: nobody is left
@@ -198,13 +214,17 @@ export function become(args, cwd = root) {
   const watch = setInterval(() => {
     if (!isUnderNpm || process.ppid === parent) return;
     clearInterval(watch);
-    child.kill('SIGTERM');
+    for (const child of children) child.kill('SIGTERM');
   }, orphanPollMs);
   watch.unref();
-  child.on('error', (error) => fail(String(error)));
-  child.on('exit', (code, signal) => {
-    process.exit(signal === null ? (code ?? 1) : 128 + (constants.signals[signal] ?? 0));
-  });
+  let [runningCount, exitCode] = [children.length, 0];
+  for (const child of children) {
+    child.on('error', (error) => fail(String(error)));
+    child.on('exit', (code, signal) => {
+      exitCode ||= signal === null ? (code ?? 1) : 128 + (constants.signals[signal] ?? 0);
+      if (--runningCount === 0) process.exit(exitCode);
+    });
+  }
 }
 
 /**
@@ -239,7 +259,7 @@ export function fail(text) {
  * @param {string} text
  * @param {() => void} work
  */
-function step(text, work) {
+export function step(text, work) {
   note(`${text} …`);
   const startMs = performance.now();
   work();
@@ -250,7 +270,7 @@ function step(text, work) {
  * @param {readonly string[]} args
  * @returns {boolean} whether it succeeded
  */
-function npm(args, cwd = root) {
+export function npm(args, cwd = root) {
   // `npm pack --dry-run` passes its option on.
   const always = ['--no-dry-run', '--no-audit', '--no-fund', '--loglevel=error'];
   const words = [...args, ...always];

@@ -7,10 +7,11 @@ import { isKommanderError, type KommanderNode, openNode } from 'kommander';
 import { Shard } from './shard.ts';
 
 const members = { a: '127.0.0.1:8161', b: '127.0.0.1:8162', c: '127.0.0.1:8163' };
-const urls = new Map([
-  ['a', 'http://127.0.0.1:7161'],
-  ['b', 'http://127.0.0.1:7162'],
-  ['c', 'http://127.0.0.1:7163'],
+/** Where each node serves the keys, and where its dashboard and `kommander explain`. */
+const ports = new Map([
+  ['a', { url: 'http://127.0.0.1:7161', http: { listen: '127.0.0.1:7171' } }],
+  ['b', { url: 'http://127.0.0.1:7162', http: { listen: '127.0.0.1:7172' } }],
+  ['c', { url: 'http://127.0.0.1:7163', http: { listen: '127.0.0.1:7173' } }],
 ]);
 const entryTypes: Record<string, string> = { PUT: 'put', POST: 'append', DELETE: 'delete' };
 const bodyBytesMax = 65_536;
@@ -21,17 +22,17 @@ if (ownId === undefined) startAll();
 else await serve(ownId);
 
 function startAll(): void {
-  for (const nodeId of urls.keys()) {
+  for (const nodeId of ports.keys()) {
     const child = spawn(process.execPath, [import.meta.filename, nodeId], { stdio: 'inherit' });
     for (const signal of stopSignals) process.on(signal, () => child.kill(signal));
   }
 }
 
 async function serve(nodeId: string): Promise<void> {
-  const url = urls.get(nodeId);
+  const { url, http } = ports.get(nodeId) ?? {};
   if (url === undefined) throw new Error(`the id of a node is a, b or c, not ${nodeId}`);
   const data = `.kommander/sharded-store/${nodeId}`;
-  const node = await openNode({ nodeId, members, data, stateMachine: () => new Shard() });
+  const node = await openNode({ nodeId, members, data, http, stateMachine: () => new Shard() });
   const server = createServer((request, response) => {
     void answer(node, request)
       .catch(failureOf)

@@ -99,6 +99,9 @@ test('every append counts once through a split, kills and a lost store', async (
       await appendDuring(async () =>
         assert.match(await send('split/1', { method: 'POST' }), /^\[1,2/),
       );
+      const operatorsUrl = `http://${/listen: '(.*?)'/.exec(main)?.[1]}`;
+      assert.match(await send('v1/explain', {}, operatorsUrl), /"findings"/);
+      assert.match(await send('', { headers: { accept: 'text/html' } }, operatorsUrl), /<html/);
     } finally {
       assert.equal(await all.end('SIGTERM'), 0);
     }
