@@ -9,6 +9,7 @@ const site = await context({
   bundle: true,
   format: 'esm',
   write: false,
+  logLevel: 'error',
 });
 await site.serve({ host: '127.0.0.1', port: 8100, servedir: import.meta.dirname });
 console.log('the page is at http://127.0.0.1:8100');
