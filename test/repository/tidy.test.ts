@@ -34,7 +34,6 @@ const timeExceptions: Readonly<Record<string, string>> = {
   'src/http/api.ts': 'bounds how long real sockets may take to drain',
   'src/ports/file-system.ts': 'waits for another program to close a real file',
   'src/server/keys/routes/leases.ts': 'draws the id of a lease, which is its secret',
-  'src/server/serve/serve.ts': 'bounds the end of a real process',
   'src/transport/security/challenge.ts': 'draws what makes a proof valid for one handshake only',
   'src/transport/shared/transport-options.ts':
     'draws the seed of the reconnect jitter when none is given',

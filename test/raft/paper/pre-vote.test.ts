@@ -169,8 +169,8 @@ describe('thesis 9.6', () => {
   });
 });
 
-// As in Figure 8, entry 2 is of term 2, the leader of term 3 has another entry there, and the leader
-// of term 4 has committed the first one. A replica that learns this must not follow term 3.
+// As in Figure 8, entry 2 is of term 2, the leader of term 3 has another entry there, and the
+// leader of term 4 has committed the first one. A replica that learns this must not follow term 3.
 describe('a pre-vote teaches a commit only together with the term', () => {
   const committed = { index: 2, term: 2 };
   const news = { commitIndex: committed.index, commitTerm: committed.term };
