@@ -88,3 +88,25 @@ for (const name of ['a merge', 'a split'])
       await cluster.drive(changing);
       await expectKeys(cluster, all.keys);
     });
+
+for (const role of ['voter', 'learner'] as const) {
+  const end = role === 'voter' ? 'gets its state back' : 'is refused';
+  test(`a founder that has lost its store ${end} if its learner is a ${role} after its checkpoint`, async () => {
+    const options = { nodes: 2, firstMembers: 1, settings: { trailingEntries: 0 } };
+    await using cluster = storeCluster(options, (store) => keyMachine(store));
+    await cluster.openAll();
+    await cluster.open('b', { join: [cluster.seat('a').endpoint], joinAs: 'learner' });
+    await cluster.drive(cluster.node('b').waitForReady(patient));
+    const keys = await cluster.write('key-', 4);
+    await cluster.checkpoint();
+    await cluster.drive(cluster.node('a').setMembers({ b: role }));
+    await cluster.run(electionMs);
+    await cluster.crash('a');
+    Object.assign(cluster.store('a'), emptyStore());
+    if (role === 'learner')
+      return await assert.rejects(cluster.open('a'), /the store was lost or replaced/);
+    await cluster.open('a');
+    await cluster.until(() => cluster.store('a').keys.length > 0, 'a is rebuilt');
+    assert.deepEqual(cluster.store('a').keys, keys);
+  });
+}

@@ -17,9 +17,11 @@
 // A refused store is never changed. One exception to these rows is a partition for which a recovery
 // has named a store that may have lost entries. Its members must agree (`recovered-store.ts`).
 
+import { must } from '../../../base/assert.ts';
 import { KommanderError } from '../../../base/errors.ts';
+import { ConfChangeKind, decodeConfChange } from '../../../raft/conf-change.ts';
 import { termAt } from '../../../raft/log.ts';
-import { type LogIndex, Role } from '../../../raft/types.ts';
+import { EntryKind, type LogIndex, payloadOf, Role } from '../../../raft/types.ts';
 import { ownReplicaId } from '../../peers/index.ts';
 import { limitsIn, recoveredFrom, storedIndex, Wait } from '../../shared/index.ts';
 import { hasRoom, settleReads, submitRead } from '../reads/reads.ts';
@@ -205,4 +207,23 @@ function storeWithoutLog({ id: partitionId }: Partition): KommanderError {
     `the log of partition ${partitionId} is empty, but the store of its state machine is not. If the data directory was emptied, delete that store too and restart the node`,
     { code: 'APPLY_FAILED', details: { partitionId } },
   );
+}
+
+/**
+ * At the start, a replica knows the members of its log's base. This finds the first entry after the
+ * base that gives another replica a vote, and so makes a rebuild possible.
+ */
+export async function findOtherVoter(
+  { wal, settings }: Replicas,
+  { id: partitionId, raft }: Partition,
+): Promise<LogIndex | undefined> {
+  const [endIndex, bytesMax] = [raft.log.lastIndex + 1, settings.appendBytesMax];
+  for (let fromIndex = raft.log.appliedIndex + 1; fromIndex < endIndex; ) {
+    const entries = await wal.read({ partitionId, fromIndex, endIndex, bytesMax });
+    for (const entry of entries.filter(({ kind }) => kind === EntryKind.confChange))
+      for (const { kind, replica } of decodeConfChange(payloadOf(entry)).changes)
+        if (kind === ConfChangeKind.addVoter && replica !== raft.id) return entry.index;
+    fromIndex = must(entries.at(-1), 'the log has the entries after its base').index + 1;
+  }
+  return undefined;
 }

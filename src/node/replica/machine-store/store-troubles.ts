@@ -88,7 +88,8 @@ export function endStoreTrouble({ stores }: Replicas, partition: Partition): voi
  */
 export function attendUnusable(replicas: Replicas, partition: Partition): void {
   if (!isUnusable(partition) && !isLocked(partition)) return;
-  if (isUnusable(partition) && !hasOtherVoter(partition))
+  const mayGainVoter = partition.applyState.lastApplied < partition.snapshots.otherVoterIndex;
+  if (isUnusable(partition) && !hasOtherVoter(partition) && !mayGainVoter)
     return stopPartition(replicas, partition, damageOf(partition));
   const { transferCounts } = replicas.stores;
   const attempt = transferCounts.get(partition) ?? 0;

@@ -21,7 +21,12 @@ import {
   storedName,
 } from '../../shared/index.ts';
 import { adviceFor, machineFailed, missingVersionOf } from '../machine-failed.ts';
-import { type FoundStore, forgetStoreAhead, judgeStore } from '../machine-store/store-rule.ts';
+import {
+  type FoundStore,
+  findOtherVoter,
+  forgetStoreAhead,
+  judgeStore,
+} from '../machine-store/store-rule.ts';
 import { noteStoreTrouble } from '../machine-store/store-troubles.ts';
 import {
   hasRawStore,
@@ -209,13 +214,17 @@ export async function restoreBase(
 }
 
 /** Marks the store as unusable, so that a peer's state replaces it. @throws APPLY_FAILED */
-function awaitRebuild(
+async function awaitRebuild(
   replicas: Replicas,
   partition: Partition,
   { index, neededIndex }: FoundStore,
-): void {
-  if (!hasOtherVoter(partition))
-    throw storeLost(partition, neededIndex, `the state machine's store ends at entry ${index}`);
+): Promise<void> {
+  if (!hasOtherVoter(partition)) {
+    const otherVoterIndex = await findOtherVoter(replicas, partition);
+    if (otherVoterIndex === undefined)
+      throw storeLost(partition, neededIndex, `the state machine's store ends at entry ${index}`);
+    partition.snapshots.otherVoterIndex = otherVoterIndex;
+  }
   const message = `the database of partition ${partition.id} ends at entry ${index}, but the log starts after entry ${neededIndex}: a file was lost or replaced`;
   if (hasServiceStore(partition)) noteMachineAt(partition, neededIndex);
   noteStoreTrouble(replicas, partition.id, { kind: 'unusable', message });

@@ -62,6 +62,8 @@ export interface Snapshots {
   recoveredStore: RecoveredStore | undefined;
   /** No state that the machine's own store had before its last restore has a higher index. */
   formerStoreIndex: LogIndex;
+  /** If the store is lost and the log's base has no other voter: the entry that adds one. */
+  otherVoterIndex: LogIndex;
   /**
    * Set until the last entry of the machine's own store is known to be committed: its index as the
    * store reports it, and in the stored log.
@@ -101,6 +103,7 @@ export function newSnapshots(latest: Snapshot | undefined): Snapshots {
     storeNote: '',
     recoveredStore: undefined,
     formerStoreIndex: 0,
+    otherVoterIndex: 0,
     storeAhead: undefined,
   };
 }
