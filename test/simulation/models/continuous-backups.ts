@@ -1,10 +1,12 @@
 // The model of continuous backups: all nodes share a store that is slow, fails before and after its
 // effects, and is away or hangs for seconds. A cut must be whole from the moment at which it is
 // listed, and every listed time must give one cut with all that was written some seconds before. It
-// stays listed for the longest period of any member. In the end, the backup must have caught up.
+// stays listed for the longest period of any member, also if replicas are rebuilt. In the end, the
+// backup must have caught up.
 
 import { gapMsMin, recordsPrefix, stateName } from '../../../src/backup/format.ts';
 import { RecordReader } from '../../../src/backup/record-reader.ts';
+import { isKommanderError } from '../../../src/base/errors.ts';
 import { continuousSource, findCut } from '../../../src/offline/backup/continuous-source.ts';
 import { checkSpans } from '../../../src/offline/backup/restorable-times.ts';
 import type { KeyValueMachine } from '../../../src/testing/simulation/clients/key-value-workload.ts';
@@ -18,6 +20,7 @@ const counters = {
   restores: 'cuts that were read and checked',
   spans: 'backups that ended with more than one span',
   deletions: 'objects that retention has deleted',
+  rebuilds: 'replicas that were rebuilt',
 } as const;
 type Run = ModelRun<keyof typeof counters>;
 
@@ -87,6 +90,7 @@ export const model: Model<KeyValueMachine, keyof typeof counters> = {
         while (!run.isOver) {
           await process.sleep(process.random.below(4_000));
           await checkStore(run, writes, { stored, completeMs: 0 });
+          if (!run.isOver && process.random.below(6) === 0) await rebuildAny(run, process);
         }
       },
       async finish(running) {
@@ -108,6 +112,19 @@ export const model: Model<KeyValueMachine, keyof typeof counters> = {
     };
   },
 };
+
+/** The backup then replaces the partition's base, which must not harm any listed cut. */
+async function rebuildAny(run: Run, { node, random }: ModelProcess): Promise<void> {
+  const others = run.settings.nodeIds.filter((each) => each !== node.nodeId);
+  if (others.length === 0) return;
+  const options = { nodeId: node.nodeId, from: oneOf(random, others), timeoutMs: 2_000 };
+  try {
+    await node.rebuild(node.partitionOf(run.key(random.below(12))), options);
+    run.count('rebuilds');
+  } catch (error) {
+    if (!isKommanderError(error)) throw error;
+  }
+}
 
 /** Never rejects, because the shipper would take that for a failure of its store. */
 async function checkNewest(
