@@ -75,6 +75,8 @@ function startNextApp() {
         fail('"npm install" has failed');
     });
   freeze('examples/next-app/lib/lists.ts', 'examples/next-app/migrations');
+  // Whoever tries an example has not asked to report to the makers of Next.js.
+  process.env.NEXT_TELEMETRY_DISABLED ??= '1';
   becomeAll([[next, 'dev', '--hostname', '127.0.0.1', ...args]], cwd);
 }
 
