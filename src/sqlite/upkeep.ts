@@ -117,7 +117,7 @@ export class Upkeep {
     if (!log.isAttached(true)) return;
     if (nowMs - this.#openedMs >= upkeepLimits.reopenedMs) this.#health.end('reopened');
     try {
-      connection.setCache(this.#cacheKib());
+      if (!connection.isMovingRows) connection.setCache(this.#cacheKib());
     } catch (error) {
       this.#noteError(error);
     }

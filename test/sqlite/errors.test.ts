@@ -218,6 +218,7 @@ test('rows move whatever their constraints, collations and columns are', async (
       "('', 'a'), ('', 'A')",
     ],
     ['(k, _ROWID_)', "('', NULL), ('', NULL)"],
+    ['(k, _rowid_, rowid, oid)', "('', 'a', 1, 1), ('', 'b', 1, 1)"],
   ]) {
     const machine = machineOf({ schema: `CREATE TABLE t ${table}`, keys: { t: 'k' } });
     await using replica = sqliteReplica(machine);

@@ -221,3 +221,20 @@ test('a cache follows the number of databases on its node, and bounds the transa
   await openAfter(1);
   assert.deepEqual([await openAfter(100_000), await openAfter(200_000)], [true, false]);
 });
+
+test('a database has a larger cache only while a split moves its rows', async (t) => {
+  const initial = sqlite({ schema: 'CREATE TABLE t (k)', keys: { t: 'k' } });
+  const keyed = defineMachine({ ...definition, initial, commands: anything.commands });
+  const { clock, pragma, write, machine: replica } = await opened(t, keyed as typeof machine);
+  await write((db) => db.run("INSERT INTO t VALUES ('a')"), 'a');
+  const sizes: unknown[] = [];
+  const has = (): boolean => {
+    clock.advance(upkeepLimits.tickMs);
+    sizes.push(pragma('cache_size'));
+    return true;
+  };
+  await replica.restoreRange({ fromHash: 1, endHash: 2, has }, undefined);
+  sizes.push(pragma('cache_size'));
+  clock.advance(upkeepLimits.tickMs);
+  assert.deepEqual([...sizes, pragma('cache_size')], [-cacheLimits.movingKib, -4_096, -32_768]);
+});

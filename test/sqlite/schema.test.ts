@@ -140,6 +140,30 @@ test('a split moves rows in their order, and runs no triggers', async () => {
   assert.equal(await source.machine.appliedIndex(), 77);
 });
 
+test('rows move in batches, and get the rowids that release 0.10.0 gives them', async () => {
+  const initial = sqlite({ schema: 'CREATE TABLE t (k, n)', keys: { t: 'k' } });
+  const machine = defineMachine({ initial, ...anything });
+  await using source = sqliteReplica(machine);
+  await using target = sqliteReplica(machine);
+  // The rowids begin with the lowest, and are too large for the numbers of JavaScript.
+  const fill = `WITH RECURSIVE c (n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM c WHERE n < 569)
+    INSERT INTO t (rowid, k, n) SELECT -9223372036854775808 + n * 16000000000000001 + ?, ?, n FROM c`;
+  for (const [at, key] of [...'axb'].entries())
+    await source.write((db) => db.run(fill, BigInt(at), key), key);
+  const rows = (db: Database) =>
+    db.all("SELECT rowid || ' ' || k || n AS row FROM t ORDER BY rowid");
+  const before = (await source.read(rows)) as { row: string }[];
+  const isMoved = ({ row }: { row: string }): boolean => row.includes('x');
+  await target.machine.restore(await dataOf(source.machine.snapshotRange(upper)));
+  await source.machine.restoreRange(upper, undefined, undefined, 7);
+  const moved = Array.from({ length: 570 }, (_, at) => ({ row: `${at + 1} x${at}` }));
+  assert.deepEqual(await target.read(rows), moved);
+  assert.deepEqual(
+    await source.read(rows),
+    before.filter((each) => !isMoved(each)),
+  );
+});
+
 test('a merge migrates the earlier side in the same way on all replicas (slow)', async () => {
   for (const [own, other] of [
     [1, 2],
