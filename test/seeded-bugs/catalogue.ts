@@ -258,7 +258,7 @@ export const seededBugs: readonly SeededBug[] = [
       {
         function: 'produceState',
         beside: 'takeDueSnapshot',
-        change: { condition: 'never', at: 4 },
+        change: { condition: 'never', at: 5 },
       },
     ],
   },

@@ -13,12 +13,17 @@ export interface Section {
   readonly value: object;
 }
 
-/** Yields the bytes held after each step. @returns undefined if the sections are not captured */
+/**
+ * Yields the bytes held after each step.
+ *
+ * @returns the captures. Without them, the bytes that have exceeded the budget, or 0 if that is not
+ * the reason
+ */
 export function* captureSections(
   sections: readonly Section[],
   budgetBytes: number,
-): Generator<number, CapturedState[] | undefined> {
-  if (sections.some(({ store }) => store.adoptCapture === undefined)) return undefined;
+): Generator<number, CapturedState[] | number> {
+  if (sections.some(({ store }) => store.adoptCapture === undefined)) return 0;
   const captures: Capture[] = [];
   const heldBytes = (): number => captures.reduce((sum, each) => sum + each.heldBytes, 0);
   try {
@@ -26,15 +31,16 @@ export function* captureSections(
       const capture = new Capture();
       captures.push(capture);
       for (const _ of capture.takeSteps(value)) {
-        if (heldBytes() > budgetBytes) return undefined;
+        if (heldBytes() > budgetBytes) return heldBytes();
         yield heldBytes();
       }
     }
   } catch {
     // The state is not data, or a getter in it has thrown. The fallback will report where.
-    return undefined;
+    return 0;
   }
-  if (heldBytes() < capturedBytesMin || heldBytes() > budgetBytes) return undefined;
+  if (heldBytes() < capturedBytesMin) return 0;
+  if (heldBytes() > budgetBytes) return heldBytes();
   yield heldBytes();
   return sections.flatMap(
     ({ store, value }, at) => store.adoptCapture?.(value, captures[at] as Capture) ?? [],

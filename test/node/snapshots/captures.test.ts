@@ -62,13 +62,17 @@ async function gatedCluster(reading: Partial<MemoryReading> = {}, partitions = 1
   const add = (nodeId: string, id = 1) =>
     cluster.node(nodeId).partition(id, counter).replicate(null);
   /** Begins the work, and tells whether a follower's write is answered before that work can end. */
-  async function goesOnDuring(work: () => Promise<unknown>, ids = [1]): Promise<boolean[]> {
+  async function goesOnDuring(
+    work: () => Promise<unknown>,
+    ids = [1],
+    elections = 1,
+  ): Promise<boolean[]> {
     close();
     const working = work();
     await cluster.run(electionMs / 2);
     const areDone = ids.map(() => false);
     const writes = ids.map((id, at) => add('b', id).then(() => (areDone[at] = true)));
-    await cluster.run(electionMs);
+    await cluster.run(elections * electionMs);
     const outcome = [...areDone];
     open();
     await cluster.drive(Promise.all([working, ...writes]));
@@ -97,6 +101,27 @@ for (const limit of ['heapBytes', 'residentBytes'])
     assert.deepEqual(await goesOnDuring(() => cluster.node('a').checkpoint(1)), [false]);
     assert.ok(compacted(cluster, 'b') > 0);
   });
+
+test('a checkpoint that makes writes wait for lack of memory is warned of, once an hour (slow)', async () => {
+  const reading = { heapBytes: 0 };
+  const { cluster, goesOnDuring } = await gatedCluster(reading);
+  await using _ = cluster;
+  const warnings = () =>
+    cluster.seat('a').observed.filter(({ name }) => name === 'checkpoint-lacks-memory');
+  const longCheckpoint = () => goesOnDuring(() => cluster.node('a').checkpoint(1), [1], 3);
+  await longCheckpoint();
+  reading.heapBytes = 61 * percent;
+  await cluster.run(20 * electionMs);
+  assert.deepEqual(await goesOnDuring(() => cluster.node('a').checkpoint(1)), [false]);
+  assert.deepEqual(warnings(), [], 'neither of a capture, nor of a short wait');
+  await longCheckpoint();
+  await longCheckpoint();
+  assert.deepEqual(
+    warnings().map(({ level, fields }) => [level, fields.partitionId]),
+    [['warn', 1]],
+  );
+  assert.match(`${warnings()[0]?.fields.advice}`, /no room for a copy.*--max-old-space-size/);
+});
 
 test('the captures of a node share its room, and give it back (slow)', async () => {
   const { cluster, goesOnDuring } = await gatedCluster({ heapBytes: 55 * percent }, 2);

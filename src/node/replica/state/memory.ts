@@ -46,6 +46,8 @@ export interface MemoryWatch {
   appliedEntries: number;
   /** The bytes of the state copies made for snapshots and digests, including those reserved. */
   capturedBytes: number;
+  /** Earliest time to warn again that such a copy did not fit, on the monotonic clock. */
+  captureWarningNotBeforeMs: number;
 }
 
 export function newMemoryWatch(): MemoryWatch {
@@ -68,5 +70,6 @@ export function newMemoryWatch(): MemoryWatch {
     admittedBytes: 0,
     appliedEntries: 0,
     capturedBytes: 0,
+    captureWarningNotBeforeMs: 0,
   };
 }
