@@ -105,7 +105,8 @@ function partitionStatus(layers: Layers, partition: Partition): PartitionStatus 
       holds: holdsOf(partition),
       keptBy: logKeeper(layers.replicas, partition),
     },
-    stateBytes: stateBytesOf(layers.replicas, partition),
+    // A checkpoint measures the database of a service, although it takes no snapshot of it.
+    stateBytes: stateBytesOf(layers.replicas, partition) ?? partition.retention.storeBytes,
     queuedProposals: partition.proposals.entries,
     lagging: isLagging(partition),
     stopped: partition.stopError?.message,

@@ -57,6 +57,14 @@ async function fill({ drive, at }: Fixture): Promise<void> {
     await drive(Promise.all(names.map((show) => at('a').book({ show, seats }))));
 }
 
+test('the status has the size of a database, with which `splitBytes` is compared (slow)', async () => {
+  await using cluster = await opened(1);
+  await cluster.drive(cluster.at('a').open('a long name'.repeat(20)));
+  await cluster.drive(cluster.node('a').checkpoint(1));
+  const { stateBytes = 0 } = cluster.node('a').status().partitions[1] ?? {};
+  assert.ok(stateBytes > 0 && stateBytes % 4_096 === 0, `${stateBytes} bytes`);
+});
+
 test('without a directory, a test has temporary databases that checkpoints store (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 1, settings: { stateMachine: shows } });
   await cluster.openAll();
