@@ -1,5 +1,5 @@
 # The parts of `.ci/run`, each as a job of its own, and the quick tests on other platforms.
-# The nightly run and a release have all parts of `.ci/run all`.
+# The nightly run and a release have all parts of `.ci/run all`, the seeded bugs and the models.
 name: CI
 
 on:
@@ -54,7 +54,7 @@ jobs:
 
   nightly:
     name: ${{ matrix.part }}
-    if: github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
+    if: &nightly github.event_name == 'schedule' || github.event_name == 'workflow_dispatch' || github.ref_type == 'tag'
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     container: *debian
@@ -73,6 +73,19 @@ jobs:
           - next-app
           - older-upgrades
           - package
+    steps: *steps
+
+  proofs:
+    name: ${{ matrix.part }}
+    if: *nightly
+    runs-on: ubuntu-24.04
+    # The most that GitHub allows.
+    timeout-minutes: 360
+    container: *debian
+    strategy:
+      fail-fast: false
+      matrix:
+        part: [seeded-bugs, models]
     steps: *steps
 
   platform:

@@ -22,13 +22,14 @@ const read = (file: string): string => readFileSync(join(root, file), 'utf8');
 
 test('the workflow of GitHub has a job for every part of CI', () => {
   const { jobs } = parse(read('.github/workflows/ci.yml')) as {
-    jobs: Record<'gate' | 'nightly', { strategy: { matrix: { part: string[] } } }>;
+    jobs: Record<'gate' | 'nightly' | 'proofs', { strategy: { matrix: { part: string[] } } }>;
   };
   const [gate = [], nightly] = [gateParts, nightlyParts].map((parts) =>
     parts.map(({ name }) => name),
   );
   assert.deepEqual(jobs.gate.strategy.matrix.part, ['test', 'verify', ...gate]);
   assert.deepEqual(jobs.nightly.strategy.matrix.part, nightly);
+  assert.deepEqual(jobs.proofs.strategy.matrix.part, ['seeded-bugs', 'models']);
 });
 
 test('every test file belongs to a run: the quick one, and one part if it has slow tests', () => {

@@ -40,6 +40,14 @@ export const degradedBugs: readonly SeededBug[] = [
     places: [{ function: 'campaignIfNeeded', change: { returns: 'undefined' } }],
   },
   {
+    id: 'successor-may-be-restoring',
+    says: 'A leader hands over to a replica that has not applied the log.',
+    profile: 'snapshots',
+    seed: 1,
+    test: 'test/node/leadership/successors.test.ts',
+    places: [{ function: 'isUnready', change: { returns: 'false' } }],
+  },
+  {
     id: 'slow-peers-look-well',
     says: 'A node keeps its stalls from the leader, which gives way to it.',
     profile: 'degraded',

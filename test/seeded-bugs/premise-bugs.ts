@@ -59,6 +59,14 @@ export const premiseBugs: readonly SeededBug[] = [
     places: [{ function: 'handleRequestVote', change: { without: 'learnCommitted' } }],
   },
   {
+    id: 'pre-vote-teaches-no-term',
+    says: 'A replica that learns a commit from a pre-vote stays in its older term.',
+    profile: 'shortcuts',
+    seed: 1,
+    test: 'test/raft/paper/pre-vote.test.ts',
+    places: [{ function: 'learnCommitted', change: { without: 'becomeFollower' } }],
+  },
+  {
     id: 'priority-0-has-no-timeout',
     says: 'A replica of priority 0 campaigns only after it has refused a vote.',
     ...bySearch,
