@@ -4,6 +4,9 @@
 import type { Random } from '../../../base/random.ts';
 import { hasSoundState, type Partition } from '../../../node/replica/state/partition.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
+import { decodeConfChange } from '../../../raft/conf-change.ts';
+import { changedConfState } from '../../../raft/membership.ts';
+import { EntryKind, payloadOf, type ReplicaId } from '../../../raft/types.ts';
 import { oneOf } from '../plan/options.ts';
 import { restartProcess } from '../processes/node-processes.ts';
 import { leaderOf, type NodeProcess, openProcesses, type World } from '../world.ts';
@@ -35,12 +38,23 @@ function isExpendable(
     each?.layers?.replicas.partitions.get(partitionId);
   const leader = replicaOn(leaderOf(world, partitionId));
   if (leader === undefined) return false;
+  const voters = lastingVoters(leader);
   const holders = others.filter((each) => {
     const replica = replicaOn(each);
     if (replica === undefined || !hasSoundState(replica)) return false;
     const isCurrent = replica.applyState.lastApplied >= leader.raft.log.compactedIndex;
-    return isCurrent && leader.raft.confState.voters.includes(replica.raft.id);
+    return isCurrent && voters.includes(replica.raft.id);
   });
   const isChanging = leader.raft.pendingConfChangeIndex > leader.applyState.lastApplied;
   return holders.length >= (isChanging ? 2 : 1);
+}
+
+/** The voters that stay once the leader has applied its log. */
+function lastingVoters({ raft: { confState, confIndex, log } }: Partition): readonly ReplicaId[] {
+  const change = log.tail.find(
+    ({ kind, index }) => kind === EntryKind.confChange && index > confIndex,
+  );
+  if (change === undefined) return confState.voters;
+  const { voters } = changedConfState(confState, decodeConfChange(payloadOf(change)));
+  return confState.voters.filter((id) => voters.includes(id));
 }
