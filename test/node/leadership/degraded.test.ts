@@ -78,6 +78,21 @@ for (const elections of [1.5, 20]) {
   });
 }
 
+for (const isArriving of [false, true]) {
+  test(`a leader whose entries miss one voter ${isArriving ? 'stays while its snapshot reaches' : 'gives way if its snapshot misses'} the other (slow)`, async () => {
+    await using cluster = await ledByA({ settings: { trailingEntries: 0 } });
+    await cluster.crash('c');
+    await write(cluster, 'a');
+    await cluster.drive(cluster.node('a').checkpoint(1));
+    await cluster.run(3 * electionMs);
+    cluster.network.dropWhen((each) => bulkOfA(each) && (each.to === 'b' || !isArriving));
+    await cluster.open('c');
+    void Promise.allSettled([cluster.node('a').replicate(1, 'put', text('y'))]);
+    await cluster.run(8 * electionMs);
+    assert.equal(cluster.node('a').isLeader(1), isArriving);
+  });
+}
+
 test('a leader with a slow disk stays if no quorum without it is quicker', async () => {
   await using cluster = await ledByA();
   const term = termOf(cluster);
