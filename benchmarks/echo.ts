@@ -21,9 +21,8 @@ function cpuMicros(): number {
 }
 
 function serve(): void {
-  const server = new WebSocketServer({ host: '127.0.0.1', port: 0 }, () =>
-    process.send?.(server.address()),
-  );
+  const server = new WebSocketServer({ host: '127.0.0.1', port: 0 });
+  server.on('listening', () => process.send?.(server.address()));
   server.on('connection', (socket) =>
     socket.on('message', (data) => socket.send(data, { binary: false })),
   );

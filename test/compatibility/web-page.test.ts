@@ -1,5 +1,5 @@
 // Today's client dates its writes. In a page of another origin it must do so in a way that nodes of
-// the last release allow too, also if the clock of the browser is wrong.
+// the last release allow too, also if the clock of the browser is wrong. It uses the built package.
 // Slow: it drives a browser, and starts the servers of two releases.
 
 import assert from 'node:assert/strict';
@@ -18,15 +18,15 @@ import { checkOut } from './upgrades/releases.ts';
 const token = 'the-token-of-the-page-0123456789';
 const hourMs = 3_600_000;
 
-const service = `
-  import { command, defineMachine } from './index.ts';
+const serviceOf = (library: string) => `
+  import { command, defineMachine } from '${library}';
   export const counter = defineMachine({
     initial: () => ({ count: 0 }),
     commands: { add: command({ public: true }, (state) => ++state.count) },
   });`;
 
 const page = `
-  import { createClient } from './src/client/with-recipes.ts';
+  import { createClient } from 'kommander/client';
   globalThis.work = async (urls, token) => {
     const client = createClient({ urls, token, timeoutMs: 60_000 });
     const counts = [];
@@ -50,7 +50,7 @@ for (const commit of ['91011f5', undefined]) {
     const directory = temporaryDirectory(t);
     const entry = checkOut(directory, commit);
     const [serviceFile, tokenFile] = [join(entry, '../../counter.ts'), join(directory, 'tokens')];
-    writeFileSync(serviceFile, service);
+    writeFileSync(serviceFile, serviceOf(join(entry, '../../index.ts')));
     writeFileSync(tokenFile, token, { mode: 0o600 });
     const flags = [serviceFile, '--http-token-file', tokenFile, '--http-origins', origin];
     const nodes = await openProcesses(t, ['a', 'b', 'c'], { flags, entry });

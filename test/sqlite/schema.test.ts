@@ -148,7 +148,7 @@ test('rows move in batches, and get the rowids that release 0.10.0 gives them', 
   // The rowids begin with the lowest, and are too large for the numbers of JavaScript.
   const fill = `WITH RECURSIVE c (n) AS (SELECT 0 UNION ALL SELECT n + 1 FROM c WHERE n < 569)
     INSERT INTO t (rowid, k, n) SELECT -9223372036854775808 + n * 16000000000000001 + ?, ?, n FROM c`;
-  for (const [at, key] of [...'axb'].entries())
+  for (const [at, key] of ['a', 'x', 'b'].entries())
     await source.write((db) => db.run(fill, BigInt(at), key), key);
   const rows = (db: Database) =>
     db.all("SELECT rowid || ' ' || k || n AS row FROM t ORDER BY rowid");

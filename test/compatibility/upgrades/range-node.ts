@@ -12,9 +12,10 @@ export type Orders = typeof orders;
 export type Name = keyof typeof machines;
 
 const [release = '', nodeId = '', data = '', memberList = ''] = process.argv.slice(2);
-const load = (file: string) => import(pathToFileURL(join(release, 'src', file)).href);
-const { command, defineMachine, openNode, query }: typeof library = await load('index.ts');
-const { sqlite }: typeof databases = await load('sqlite/index.ts');
+const load = (file: string): Promise<unknown> =>
+  import(pathToFileURL(join(release, 'src', file)).href);
+const { command, defineMachine, openNode, query } = (await load('index.ts')) as typeof library;
+const { sqlite } = (await load('sqlite/index.ts')) as typeof databases;
 
 const patient = { timeoutMs: 300_000 };
 const callsMax = 1_000;
@@ -104,9 +105,11 @@ const orders = {
   },
 };
 
-process.on('message', async ([order, ...given]: [keyof Orders, ...never[]]) => {
-  const result = await (orders[order] as (...all: never[]) => unknown)(...given);
-  process.send?.({ result });
-});
+async function answer([order, ...given]: [keyof Orders, ...never[]]): Promise<void> {
+  const run: (...all: never[]) => unknown = orders[order];
+  process.send?.({ result: await run(...given) });
+}
+
+process.on('message', (message: [keyof Orders]) => void answer(message));
 process.on('disconnect', () => process.exit());
 process.send?.({});

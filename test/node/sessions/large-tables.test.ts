@@ -57,7 +57,7 @@ async function loneNode(machine: ((nodeId: string, id: number) => StateMachine) 
         const options = { idempotencyKey: `${key} ${round}` };
         const writing = node().route(key).replicate('count', text(key), options);
         // A store of its own does not give the results since its last checkpoint again.
-        return (await writing.catch((error) => error.details)).index;
+        return (await writing.catch(detailsOf)).index;
       }),
     );
   /** Whether the promise resolves within a few election timeouts. */
@@ -89,8 +89,15 @@ async function loneNode(machine: ((nodeId: string, id: number) => StateMachine) 
   };
 }
 
+function detailsOf(error: unknown): { index: number } {
+  return (error as { details: { index: number } }).details;
+}
+
 /** No snapshot is begun until `release` is called. */
-function holdFiles({ snapshots }: Pick<Wal, 'snapshots'>): { names: string[]; release(): void } {
+function holdFiles({ snapshots }: Pick<Wal, 'snapshots'>): {
+  names: string[];
+  release: () => void;
+} {
   const { promise, resolve } = Promise.withResolvers<void>();
   const create = snapshots.create.bind(snapshots);
   const names: string[] = [];

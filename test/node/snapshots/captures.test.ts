@@ -120,7 +120,7 @@ test('a checkpoint that makes writes wait for lack of memory is warned of, once 
     warnings().map(({ level, fields }) => [level, fields.partitionId]),
     [['warn', 1]],
   );
-  assert.match(`${warnings()[0]?.fields.advice}`, /no room for a copy.*--max-old-space-size/);
+  assert.match(String(warnings()[0]?.fields.advice), /no room for a copy.*--max-old-space-size/);
 });
 
 test('the captures of a node share its room, and give it back (slow)', async () => {

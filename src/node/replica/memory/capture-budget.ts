@@ -19,7 +19,7 @@ const warningGapMs = 3_600_000;
 
 export interface Capture {
   /** Must be called once, when the copy has been read or abandoned. */
-  end(): void;
+  readonly end: () => void;
   /** Whether the machine has given up because its copy did not fit. */
   readonly lacksMemory: boolean;
 }
