@@ -23,6 +23,7 @@ import {
 } from '../../src/testing/contracts/wal/model.ts';
 import { surveyStore } from '../../src/wal/closed/store-survey.ts';
 import { segmentWal } from '../../src/wal/segment.ts';
+import { entryOf } from '../support/core-messages.ts';
 import { durableEngines } from '../support/durable-engines.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { seedsOf } from '../support/test-size.ts';
@@ -122,6 +123,30 @@ for (const [engine, walIn] of Object.entries(engines))
           }
         }
       });
+
+test('the oldest segment is missed although it has all records of its partition', async (t) => {
+  const path = temporaryDirectory(t);
+  const wal = engines.segment(path);
+  await wal.open();
+  // No file has room for both, and no gap in the other partition shows the loss.
+  for (const partitionId of [1, 2]) {
+    const entries = [entryOf(1, 1, 'x'.repeat(40_000))];
+    const write = {
+      partitionId,
+      hardState: undefined,
+      base: undefined,
+      resetLog: false,
+      entries,
+      compactThroughIndex: undefined,
+    };
+    await wal.write({ writes: [write], meta: new Map(), sync: true });
+  }
+  await wal.close();
+  const segments = readdirSync(path).filter((name) => name.endsWith('.segment'));
+  assert.ok(segments.length > 1);
+  rmSync(join(path, segments.sort()[0] ?? ''));
+  await assert.rejects(engines.segment(path).open(), { code: 'WAL_CORRUPT' });
+});
 
 /** Copies a directory whose files may be renamed or removed meanwhile. */
 function copyAnew(from: string, to: string): void {
