@@ -33,6 +33,7 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'offline/backup/continuous-source.ts#decodeRecordEntries':
     'reads runs of a record that has passed its checksum; the decoder of runs is fuzzed',
   'offline/backup/source.ts#decodeOrCorrupt': 'only gives an error its type',
+  'node/shared/state-stream.ts#readAhead': 'copies the pieces of a snapshot without decoding them',
   'node/api/services/messages/outbox.ts#readOutboxPage':
     'not from bytes: it asks the local replica',
   'node/api/services/calls/service-access.ts#parsedInTime': 'not from bytes: it limits a wait',
