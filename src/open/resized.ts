@@ -7,7 +7,7 @@ import type { NodeOptions } from '../node/shared/api/options.ts';
 import { lifeOf } from '../node/shared/own-node.ts';
 import { guardedObserver } from '../ports/observer.ts';
 import { resizeServices } from '../resizing/services.ts';
-import { canSplit } from '../services/service/store.ts';
+import { canSplit, storageOf } from '../services/service/store.ts';
 import { systemClock } from '../time/system-clock.ts';
 import type { ServingOptions } from './options.ts';
 
@@ -25,13 +25,14 @@ export function resizingOpener(
       'partitionsMin',
       'has no effect without splitBytes or splitWritesPerSecond',
     );
-  const names = Object.keys(machines).filter((name) => {
+  const services = Object.keys(machines).flatMap((name) => {
     const { definition } = Object(machines[name]) as {
       definition?: Parameters<typeof canSplit>[0];
     };
-    return definition !== undefined && canSplit(definition);
+    if (definition === undefined || !canSplit(definition)) return [];
+    return { name, hasDatabase: storageOf(definition) !== undefined };
   });
-  if (names.length === 0) {
+  if (services.length === 0) {
     throw invalidOption(
       splitBytes === undefined ? 'splitWritesPerSecond' : 'splitBytes',
       'has no effect, because no service in machines can be split. Add keyed: true to a service in memory, or keys to one in SQLite',
@@ -42,7 +43,7 @@ export function resizingOpener(
     const node = await open(options);
     const stopping = new AbortController();
     const observer = guardedObserver(logger);
-    resizeServices({ node, names, limits, clock, observer, signal: stopping.signal });
+    resizeServices({ node, services, limits, clock, observer, signal: stopping.signal });
     lifeOf(node).attach({ stop: () => stopping.abort() });
     return node;
   };

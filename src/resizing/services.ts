@@ -11,22 +11,36 @@ import type { PartitionId } from '../ports/wal.ts';
 import { margin, type ResizeLimits } from './plan.ts';
 import { type ResizedMachine, type Size, startResizing } from './resizing.ts';
 
+/**
+ * A larger database is not split for its size. Calls wait while its rows move, for up to a minute
+ * at this size, so an administrator should choose the moment.
+ */
+const splitDatabaseBytesMax = 256 * 1_048_576;
+
+interface Service {
+  readonly name: string;
+  readonly hasDatabase: boolean;
+}
+
 interface ServicesContext {
   readonly node: KommanderNode;
-  readonly names: readonly string[];
+  readonly services: readonly Service[];
   readonly limits: ResizeLimits;
   readonly clock: Pick<Clock, 'monotonicMs' | 'setTimer'>;
   readonly observer: Observer;
   readonly signal: AbortSignal;
 }
 
-/** Resizes the machines with these names until the signal fires. */
+/** Resizes the services until the signal fires. */
 export function resizeServices(context: ServicesContext): void {
-  for (const name of context.names)
-    startResizing({ ...context, machine: resizedService(context, name) });
+  for (const service of context.services)
+    startResizing({ ...context, machine: resizedService(context, service) });
 }
 
-function resizedService({ node, limits, signal }: ServicesContext, name: string): ResizedMachine {
+function resizedService(
+  { node, limits, signal }: ServicesContext,
+  { name, hasDatabase }: Service,
+): ResizedMachine {
   const { splitBytes = Number.POSITIVE_INFINITY } = limits;
 
   /** The version of each partition's range when this node last had its state measured. */
@@ -57,7 +71,9 @@ function resizedService({ node, limits, signal }: ServicesContext, name: string)
     // has a few large or busy keys, and further splits would leave them together.
     splitterOf:
       ({ range: { fromHash = 0, endHash = 0 } = {} }) =>
-      () => {
+      ({ unit, amount }) => {
+        if (hasDatabase && unit === 'bytes' && amount > splitDatabaseBytesMax)
+          return `the split of a database of more than ${splitDatabaseBytesMax} bytes can make calls wait for minutes: run kommander partitions split when they can wait, or raise splitBytes`;
         const { partitions } = node.partitionMap();
         const widths = partitions.map(({ machine, range }) =>
           machine === name && range ? range.endHash - range.fromHash : 0,

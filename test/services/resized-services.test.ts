@@ -5,6 +5,7 @@ import { type TestContext, test } from 'node:test';
 import { command, defineMachine, openNode, query, type StartOptions } from '../../src/index.ts';
 import { calmPeriods } from '../../src/resizing/plan.ts';
 import { lookMs, looksPerSurvey } from '../../src/resizing/resizing.ts';
+import { sqlite } from '../../src/sqlite/index.ts';
 import { virtualClock } from '../../src/testing/virtual-clock.ts';
 import { memoryNetwork } from '../../src/transport/memory.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
@@ -19,6 +20,15 @@ const notes = defineMachine({
     }),
   },
   queries: { read: query({ key: (key: string) => key }, ({ texts }, key) => texts.get(key)) },
+});
+
+const notesInSqlite = defineMachine({
+  initial: sqlite({ schema: 'CREATE TABLE notes (id TEXT, text TEXT)', keys: { notes: 'id' } }),
+  commands: {
+    write: command({ key: ([key]: [string, string]) => key }, (db, [key, text]) => {
+      db.run('INSERT INTO notes VALUES (?, ?)', key, text);
+    }),
+  },
 });
 
 async function open(t: TestContext, limits: Partial<StartOptions>) {
@@ -50,8 +60,9 @@ async function open(t: TestContext, limits: Partial<StartOptions>) {
     }),
   );
   t.after(() => finish(node.close()));
-  const service = node.service(notes);
+  const service = node.service((limits.machines?.notes ?? notes) as typeof notes);
   return {
+    node,
     reasons,
     checkpoint: () =>
       finish(
@@ -95,3 +106,30 @@ test('one busy key is split off three times at most (slow)', async (t) => {
   assert.equal(count(), 4);
   assert.match(reasons.join('\n'), /partition-not-split: it has \d+ writes .* a few keys/);
 });
+
+const mebibyte = 1_048_576;
+
+for (const [kind, machine] of Object.entries({ memory: notes, SQLite: notesInSqlite }))
+  for (const stateBytes of [256 * mebibyte, 256 * mebibyte + 1])
+    for (const isBusy of [false, true]) {
+      const isSplit = kind === 'memory' || stateBytes <= 256 * mebibyte || isBusy;
+      const subject = `a ${isBusy ? 'busy' : 'quiet'} state of ${stateBytes} bytes in ${kind}`;
+      test(`${subject} is ${isSplit ? 'split' : 'left to an administrator'} (slow)`, async (t) => {
+        const { node, write, pass, count, reasons } = await open(t, {
+          machines: { notes: machine },
+          splitBytes: 100 * mebibyte,
+          splitWritesPerSecond: 10,
+        });
+        const status = node.status.bind(node);
+        t.mock.method(node, 'status', (...given: Parameters<typeof status>) => {
+          const real = status(...given);
+          return { ...real, partitions: real.partitions.map((each) => ({ ...each, stateBytes })) };
+        });
+        for (let look = 0; look < 2 * looksPerSurvey && count() === 1; look++) {
+          if (isBusy) await write(keys, 'x');
+          await pass(lookMs);
+        }
+        assert.equal(count() > 1, isSplit);
+        if (!isSplit) assert.match(reasons.join('\n'), /partition-not-split: .* partitions split/);
+      });
+    }
