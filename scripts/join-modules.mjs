@@ -9,9 +9,6 @@ import { fileURLToPath } from 'node:url';
 import { rollup } from 'rollup';
 import { compacted } from './compact-module.mjs';
 
-/** Fewer modules than this are not worth the loss of their names in a stack trace. */
-const joinedMin = 3;
-
 /**
  * Connect has Protobuf as a peer dependency, so an installer may put it beside an application's
  * older Protobuf. Its copy imports ours. It stays among the dependencies, so that an audit sees it.
@@ -187,7 +184,7 @@ function filesOf(modules) {
   /** @type {Map<string, number>} */
   const counts = new Map();
   for (const group of [...groups.values()].sort((one, other) => other.length - one.length)) {
-    if (group.length < joinedMin) break;
+    if (group.length === 1) break;
     const folder = commonFolderOf(group);
     const count = (counts.get(folder) ?? 0) + 1;
     counts.set(folder, count);
