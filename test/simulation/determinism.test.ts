@@ -12,6 +12,7 @@ import { type ProfileName, profiles } from '../../src/testing/simulation/plan/pr
 import { simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { seedsOf, sized } from '../support/test-size.ts';
 import { keyValueProof } from './key-value-proof.ts';
+import { model as everything } from './models/everything.ts';
 import { modelProof } from './models/support/model-run.ts';
 import { model as workflows } from './models/workflows.ts';
 
@@ -25,8 +26,11 @@ async function recorded(
 ): Promise<{ digest: string; lines: string[] }> {
   const lines: string[] = [];
   const record = { write: (line: string): void => void lines.push(line) };
-  const proof = { ...keyValueProof(seed, profile, { durationMs, record }), endsWithFailover: true };
-  const result = await simulate(proof);
+  const over = { durationMs, record };
+  // The command runs this profile with the model of the same name.
+  const result = await (profile === 'everything'
+    ? simulate(modelProof(everything, seed, profile, over))
+    : simulate({ ...keyValueProof(seed, profile, over), endsWithFailover: true }));
   assert.equal(result.report, undefined);
   return { digest: result.digest ?? '', lines };
 }
