@@ -134,6 +134,22 @@ for (const [way, giveWay] of Object.entries(ways)) {
   }
 }
 
+for (const [cause, holdUp] of Object.entries(causes)) {
+  test(`a leader that has just been elected passes over a voter that ${cause} (slow)`, async () => {
+    for (let phase = 0; phase < 4; phase++) {
+      await using scene = await ledByA();
+      const { cluster } = scene;
+      await holdUp(scene, 'b', { electionPriority: 3 });
+      await cluster.run((phase * electionMs) / 4);
+      for (const nodeId of ['c', 'a']) {
+        await cluster.makeLeader(nodeId, 1);
+        await cluster.run(electionMs / 5);
+      }
+      assert.deepEqual(await chosenIn(scene, ways.closes), ['c']);
+    }
+  });
+}
+
 test('a voter that has applied the log is preferred to one of a higher priority', async () => {
   await using scene = await ledByA();
   await causes['restores a snapshot'](scene, 'b', { electionPriority: 3 });

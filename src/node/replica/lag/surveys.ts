@@ -70,7 +70,7 @@ export const progressTopic: Topic<readonly PartitionId[], Progress, Replicas> = 
   answer: (replicas, partitionIds, from) => ({
     appliedIndexes: partitionIds.map((id) => {
       const partition = replicas.partitions.get(id);
-      // A follower asks only about the partitions in which it is a suspect.
+      // A follower asks only about the partitions in which it is behind.
       if (partition) noteUnready(replicas, partition, replicas.peers.replicaIds.get(from) ?? 0);
       return partition && hasSoundState(partition) ? partition.applyState.lastApplied : 0;
     }),

@@ -2,21 +2,44 @@
 // what a follower has stored, and a leader that stops has no time to ask. So the leader notes a
 // follower as unready when it sends it a snapshot, or when the follower's own survey (`surveys.ts`)
 // asks about the partition. It then asks until the follower has applied what it had itself.
+// A new leader has no such notes, so a follower that is behind asks it without waiting for a survey.
 
 import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
 import { isLeading } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { UnreadyPeer } from '../state/lag.ts';
 import type { Partition } from '../state/partition.ts';
+import { committedIndex } from './lagging-replica.ts';
 import { progressOf } from './surveys.ts';
+
+/** Called when the role or the leader of a replica has changed. */
+export function noteBacklog({ lag }: Replicas, partition: Partition): void {
+  const index = committedIndex(partition);
+  if (partition.applyState.lastApplied < index) lag.backlogs.set(partition.id, index);
+}
 
 /** Called at every tick. A peer is asked at every tick after a note, and later once per timeout. */
 export function tickUnreadyPeers(replicas: Replicas): void {
   const { lag, node, settings } = replicas;
+  if (lag.backlogs.size > 0) reportBacklogs(replicas);
   for (const [id, peer] of lag.unreadyPeers) {
     const ageTicks = node.tickCount - peer.notedTick;
     const isDue = ageTicks < settings.electionTicks || ageTicks % settings.electionTicks === 0;
     if (isDue && !peer.isAsked) void ask(replicas, id, peer);
+  }
+}
+
+/** Makes one call to each new leader. If that is lost, the next survey tells the leader. */
+function reportBacklogs(replicas: Replicas): void {
+  const { lag, quiescence } = replicas;
+  const behind = [...lag.backlogs].flatMap(([partitionId, index]) => {
+    const partition = replicas.partitions.get(partitionId);
+    return partition && partition.applyState.lastApplied < index ? [partition] : [];
+  });
+  lag.backlogs.clear();
+  for (const [leaderId, partitions] of Map.groupBy(behind, ({ raft }) => raft.leader)) {
+    const exchange = quiescence.pulseExchanges.get(leaderId ?? 0);
+    if (exchange !== undefined) void progressOf(replicas, exchange, partitions);
   }
 }
 

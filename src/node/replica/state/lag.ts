@@ -97,6 +97,8 @@ export interface UnreadyPeer {
 export interface NodeLag {
   readonly loop: LoopLag;
   readonly unreadyPeers: Map<ReplicaId, UnreadyPeer>;
+  /** What replicas had yet to apply when their leaders changed, since the last tick. */
+  readonly backlogs: Map<PartitionId, LogIndex>;
   /** The tick of the next survey; infinite while peers are being asked. */
   dueTick: number;
   /** Gives the verdicts of the last survey, once its answers have come. */
@@ -126,6 +128,7 @@ export function newNodeLag(): NodeLag {
       staysUntilMs: -Infinity,
     },
     unreadyPeers: new Map(),
+    backlogs: new Map(),
     dueTick: 0,
     applySurvey: undefined,
     hasPersistentLag: false,
