@@ -106,7 +106,7 @@ function partitionStatus(layers: Layers, partition: Partition): PartitionStatus 
       keptBy: logKeeper(layers.replicas, partition),
     },
     // A checkpoint measures the database of a service, although it takes no snapshot of it.
-    stateBytes: stateBytesOf(layers.replicas, partition) ?? partition.retention.storeBytes,
+    stateBytes: stateBytesOf(layers.replicas, partition) ?? partition.retention.rowBytes,
     queuedProposals: partition.proposals.entries,
     lagging: isLagging(partition),
     stopped: partition.stopError?.message,

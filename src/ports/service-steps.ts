@@ -19,6 +19,8 @@ export interface Agenda {
    * Only the library's machines report this: the size of their store at the last `appliedIndex`.
    */
   readonly _storeBytes?: number;
+  /** The part of `_storeBytes` that a split would divide. */
+  readonly _rowBytes?: number | undefined;
   /** Only a state in SQLite reports this: the memory that its node can give to one statement. */
   readonly _statementBytesMax?: number;
   /** Only a service of the application reports this: whether it keeps the timers that throw. */

@@ -167,6 +167,18 @@ export class OwnTables {
     return storedSummary(this.#connection).index;
   }
 
+  /**
+   * About the bytes that no split would reduce: the stored results, the schema, and the first page
+   * of each table and index.
+   */
+  overheadBytes(): number {
+    const schema = this.#connection.prepareInternal(
+      `SELECT total(length(sql)) + total(rootpage > 0) * page_size AS bytes
+        FROM sqlite_schema, pragma_page_size`,
+    );
+    return this.summary.resultBytes + (schema.get() as { readonly bytes: number }).bytes;
+  }
+
   /** Brings what is kept in memory back to the last commit, after a rollback. */
   reload(): void {
     const { logId, sums } = this.summary;

@@ -71,6 +71,7 @@ export class SqliteStore implements ServiceStore {
   readonly state: Database = databaseOf(() => this.#activeConnection);
   readonly methods: StoreMethods;
   durableBytes: number | undefined;
+  rowBytes: number | undefined;
   readonly #versions: Versions;
   readonly #instance: Instance<object>;
   readonly #outcomes: Codec<unknown>;
@@ -415,6 +416,7 @@ export class SqliteStore implements ServiceStore {
         // On a full disk, the node's log must keep the entries that the file lacks.
         index = transaction.tryCommit() ? own.summary.index : own.storedIndex();
         this.durableBytes = database.log.usedBytes();
+        this.rowBytes = Math.max(0, this.durableBytes - own.overheadBytes());
         await database.log.sync();
       } catch (error) {
         if (database !== this.#file.found()) continue;

@@ -14,6 +14,7 @@ import {
   type ServiceHandle,
   saveBackup,
 } from '../../src/index.ts';
+import { sqlite } from '../../src/sqlite/index.ts';
 import { memoryNetwork } from '../../src/transport/memory.ts';
 import { loadSqlite } from '../../src/wal/directory/node-sqlite.ts';
 import { durableWal } from '../../src/wal/durable.ts';
@@ -57,13 +58,29 @@ async function fill({ drive, at }: Fixture): Promise<void> {
     await drive(Promise.all(names.map((show) => at('a').book({ show, seats }))));
 }
 
-test('the status has the size of a database, with which `splitBytes` is compared (slow)', async () => {
-  await using cluster = await opened(1);
-  await cluster.drive(cluster.at('a').open('a long name'.repeat(20)));
-  await cluster.drive(cluster.node('a').checkpoint(1));
-  const { stateBytes = 0 } = cluster.node('a').status().partitions[1] ?? {};
-  assert.ok(stateBytes > 0 && stateBytes % 4_096 === 0, `${stateBytes} bytes`);
-});
+for (const tableCount of [1, 30])
+  test(`the size for \`splitBytes\` has the rows, but neither results nor ${tableCount} empty tables (slow)`, async () => {
+    const tables = Array.from({ length: tableCount }, (_, at) => `t${at} (id TEXT UNIQUE, text)`);
+    const texts = defineMachine({
+      initial: sqlite({ schema: tables.map((table) => `CREATE TABLE ${table};`).join('') }),
+      commands: {
+        echo: (_db, length: number) => 'x'.repeat(length),
+        keep: (db, length: number) =>
+          void db.run('INSERT INTO t0 (text) VALUES (zeroblob(?))', length),
+      },
+    });
+    await using cluster = await opened(1, { stateMachine: texts });
+    const node = cluster.node('a');
+    for (const [name, expectedBytes] of [
+      ['echo', 0],
+      ['keep', 500_000],
+    ] as const) {
+      await cluster.drive(node.service(texts)[name](500_000));
+      await cluster.drive(node.checkpoint(1));
+      const { stateBytes = Number.NaN } = node.status().partitions[1] ?? {};
+      assert.ok(Math.abs(stateBytes - expectedBytes) < 32_768, `${stateBytes} bytes after ${name}`);
+    }
+  });
 
 test('without a directory, a test has temporary databases that checkpoints store (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 1, settings: { stateMachine: shows } });

@@ -34,7 +34,7 @@ export function agendaOf(replica: Replica): Agenda {
     isPlain: header.version === 1 && versions.oldest.isPlain,
     canSplit: canSplit(definition),
     ...(splitObstacle !== undefined && { splitObstacle }),
-    ...(durableBytes !== undefined && { _storeBytes: durableBytes }),
+    ...(durableBytes !== undefined && { _storeBytes: durableBytes, _rowBytes: store.rowBytes }),
     ...(statementBytesMax !== undefined && { _statementBytesMax: statementBytesMax }),
     // `oldest` begins the unbroken series of versions that this node has. The node may also have
     // the build of the state's version, but lack a later one that this partition has skipped. So

@@ -249,6 +249,8 @@ export interface Retention {
   cheaperBytes: number;
   /** The size of a service's own store at the last checkpoint or the start. */
   storeBytes: number | undefined;
+  /** The part of `storeBytes` that a split would divide. */
+  rowBytes: number | undefined;
   /** The reason why the last checkpoint did not allow more. */
   limitedBy: 'trailingEntries' | 'slowestReplica' | 'savedIndex' | undefined;
   /**
@@ -269,6 +271,7 @@ export function newRetention(compactedIndex: LogIndex): Retention {
     allowedIndex: compactedIndex,
     cheaperBytes: 0,
     storeBytes: undefined,
+    rowBytes: undefined,
     limitedBy: undefined,
     limitedThroughIndex: 0,
   };
