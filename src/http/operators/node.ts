@@ -60,11 +60,14 @@ export async function changeMembers(served: Served, context: RouteContext): Prom
   return jsonAnswer(200, { partition, ...changed });
 }
 
+const memberList = v.array(
+  v.union([v.string(), v.strictObject({ node: v.string(), role: v.string() })]),
+);
+const rolesByNode = v.record(v.string(), v.string());
+
 const wantedSchema = v.strictObject({
-  members: v.union([
-    v.array(v.union([v.string(), v.strictObject({ node: v.string(), role: v.string() })])),
-    v.record(v.string(), v.string()),
-  ]),
+  // A union would try a wrong list as a record too, which makes a string of each of its indexes.
+  members: v.lazy((given) => (Array.isArray(given) ? memberList : rolesByNode)),
   partitions: v.optional(v.array(v.number())),
   plan: v.optional(v.boolean()),
   timeoutMs: v.optional(v.number()),
