@@ -9,6 +9,8 @@ import { type CommandContext, command, defineMachine } from '../../src/index.ts'
 import { keptBuildsKey } from '../../src/node/shared/frozen-machines.ts';
 import { testCluster } from '../../src/testing/index.ts';
 import { type AnyService, code, file, TestBuilds } from '../support/builds.ts';
+import { loseAppends } from '../support/lost-appends.ts';
+import { namedCluster } from '../support/named-cluster.ts';
 import { counting, items, Shop, stamping, withTables } from './shop.ts';
 
 test('a cluster goes back over an added column and table, and forward without running them again', async () => {
@@ -330,6 +332,25 @@ test('a timer whose schema transforms lets the same schema of another build foll
   const { versions, why } = await shop.status();
   assert.deepEqual(versions, [2]);
   assert.match(why, /would change; .* `kommander upgrade cancel-timers shop fire --force`/);
+});
+
+test('a follower that lags in partition 0 gets no entry of a build before its number', async () => {
+  const builds = new TestBuilds();
+  const oldId = builds.add('old', counting('old'));
+  const old = builds.image(oldId);
+  const next = builds.image(builds.add('next', counting('next')), { carried: [oldId] });
+  await using cluster = await namedCluster({ machines: { shop: old } });
+  const calls = cluster.node('a').service(old) as never as { add(): Promise<unknown> };
+  await cluster.drive(calls.add());
+  for (const nodeId of ['a', 'b']) await cluster.restart(nodeId, { machines: { shop: next } });
+  for (const partitionId of [0, 2]) await cluster.makeLeader('a', partitionId);
+  await cluster.converge(2);
+  const lastIndex = () => cluster.node('c').status().partitions.at(-1)?.lastIndex;
+  const before = lastIndex();
+  loseAppends(cluster, ({ to, partitionId }) => to === 'c' && partitionId === 0);
+  await cluster.restart('c', { machines: { shop: next } });
+  await cluster.until(() => lastIndex() !== before, 'c gets the entry of the switch');
+  assert.equal(cluster.seat('c').layers?.replicas.cluster.map.builds?.numberedCount, 2);
 });
 
 test('a new node gets no replica until its image carries the running build', async () => {

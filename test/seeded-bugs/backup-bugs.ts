@@ -67,7 +67,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A shipper that finds its place empty begins another backup there.',
     profile: 'calm',
     model: 'backup-places',
-    seed: 21,
+    test: 'test/backup/cluster/destinations.test.ts',
     places: [{ function: 'checkMayBegin', change: { returns: 'undefined' } }],
   },
   {
@@ -83,7 +83,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A node tells the age that the shipper tells, whatever its own place has.',
     profile: 'calm',
     model: 'backup-places',
-    seed: 16,
+    test: 'test/backup/cluster/destinations.test.ts',
     places: [
       { function: 'checkMark', beside: 'checkDestination', change: { returns: 'undefined' } },
     ],
@@ -101,7 +101,7 @@ export const backupBugs: readonly SeededBug[] = [
     says: 'A new shipper does not write the cuts that the one before has taken.',
     profile: 'calm',
     model: 'backup-places',
-    seed: 26,
+    test: 'test/backup/cluster/gaps.test.ts',
     places: [{ function: 'recallCuts', change: { returns: 'undefined' } }],
   },
 ];

@@ -1,9 +1,26 @@
-// What a seeded bug is: a change of the sources, and the run of the simulator that finds it.
+// What a seeded bug is: a change of the sources, and the simulated run or test that finds it.
 
 import type { ProfileName } from '../../src/testing/simulation/plan/profiles.ts';
 import type { Change } from './change.ts';
 
-export interface SeededBug {
+export type SeededBug = Bug & (BySeed | ByTest);
+
+interface BySeed {
+  /**
+   * A seed of the profile that finds the bug. A change of the sources may move it:
+   * `npm run seeded-bugs -- --write` finds another.
+   */
+  readonly seed: number;
+  readonly test?: never;
+}
+
+interface ByTest {
+  /** For a bug that few seeds reach: a file in which a deterministic test fails with it. */
+  readonly test: string;
+  readonly seed?: never;
+}
+
+interface Bug {
   /** Kebab-case, unique. */
   readonly id: string;
   /** What is wrong then, in one sentence. */
@@ -17,13 +34,6 @@ export interface SeededBug {
    * does not move their seeds.
    */
   readonly isCompared?: boolean;
-  /**
-   * A seed of it that finds the bug. A change of the sources may move it:
-   * `npm run seeded-bugs -- --write` finds another.
-   */
-  readonly seed: number;
-  /** For a bug that few seeds reach: a file of tests that fail with it, and replace the seed. */
-  readonly test?: string;
   readonly places: readonly Place[];
 }
 

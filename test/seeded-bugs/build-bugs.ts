@@ -10,7 +10,7 @@ export const buildBugs: readonly SeededBug[] = [
     id: 'entries-overtake-numbers',
     says: 'A leader sends entries and snapshots to a peer that does not know their build.',
     ...inModel,
-    seed: 3,
+    test: 'test/frozen/builds.test.ts',
     places: [{ function: 'hasNumbers', change: { returns: 'true' } }],
   },
   {
@@ -31,7 +31,7 @@ export const buildBugs: readonly SeededBug[] = [
     id: 'rebuild-loses-a-column',
     says: 'A migration drops what another branch has added.',
     ...onBranches,
-    seed: 9,
+    test: 'test/frozen/builds.test.ts',
     places: [{ function: 'checkLosses', change: { returns: 'undefined' } }],
   },
   {
@@ -45,7 +45,7 @@ export const buildBugs: readonly SeededBug[] = [
     id: 'backport-runs-again',
     says: 'A file runs again under the name that another branch has given it.',
     ...onBranches,
-    seed: 2,
+    test: 'test/frozen/builds.test.ts',
     places: [
       {
         function: 'dueOf',

@@ -17,7 +17,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A new leader judges a write before it has applied the entries of earlier leaders.',
     profile: 'quick',
     model: 'sessions',
-    seed: 4,
+    test: 'test/node/sessions/sessions.test.ts',
     places: [{ function: 'mustWait', beside: 'judge', change: { condition: 'never', at: 2 } }],
   },
   {
@@ -25,7 +25,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A write takes effect after a later one of its session.',
     profile: 'quick',
     model: 'sessions',
-    seed: 1,
+    test: 'test/node/sessions/sessions.test.ts',
     places: [{ function: 'hasReceipt', change: { replace: '>=', by: '===' } }],
   },
   {
@@ -45,7 +45,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'The error of the last attempt says that the write had no effect, although an earlier one may have.',
     profile: 'quick',
     model: 'sessions',
-    seed: 3,
+    test: 'test/node/sessions/sessions.test.ts',
     places: [{ function: 'uncertain', beside: 'retry', change: { condition: 'always' } }],
   },
   {
@@ -107,7 +107,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'The target of a split in memory gets the sessions of its source, and not a copy.',
     profile: 'ranges',
     model: 'sessions',
-    seed: 23,
+    test: 'test/node/sessions/large-tables.test.ts',
     places: [{ function: 'halfOf', beside: 'absorb', change: { condition: 'always' } }],
   },
   {
@@ -115,7 +115,6 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'Beside many sessions, a machine with a store of its own is split in memory.',
     profile: 'ranges',
     model: 'sessions',
-    seed: 1,
     test: 'test/node/sessions/large-tables.test.ts',
     places: [{ function: 'canBorrow', change: { condition: 'never', at: 4 } }],
   },
@@ -132,7 +131,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A repetition that began in time takes effect again if it arrives after its key was forgotten.',
     profile: 'moments',
     model: 'sessions',
-    seed: 16,
+    test: 'test/node/sessions/sessions.test.ts',
     places: [{ function: 'dueExpiry', change: { property: 'throughStamp', is: '0' } }],
   },
   {
@@ -148,7 +147,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'After a split, all writes of a group go to the owner of its first key.',
     profile: 'ranges',
     model: 'sessions',
-    seed: 40,
+    test: 'test/node/sessions/groups.test.ts',
     places: [{ function: 'hasOutlivedRange', change: { returns: 'false' } }],
   },
   {
@@ -284,7 +283,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A replica that was current once serves bounded reads for ever.',
     profile: 'leases',
     model: 'reads',
-    seed: 1,
+    test: 'test/node/reads/lease-and-bounded-reads.test.ts',
     places: [{ function: 'tryWithin', change: { condition: 'never', at: 2 } }],
   },
   // Change feed
@@ -328,7 +327,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 1,
+    test: 'test/node/divergence/comparison.test.ts',
     places: [
       { function: 'noteChanged', beside: 'compareAtCheckpoint', change: { returns: 'undefined' } },
     ],
@@ -357,7 +356,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 37,
+    test: 'test/node/divergence/comparison.test.ts',
     places: [{ function: 'replaceByCopy', change: { without: 'useSnapshot' } }],
   },
   {
@@ -366,7 +365,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'comparison',
     isCompared: true,
-    seed: 36,
+    test: 'test/node/divergence/comparison.test.ts',
     places: [
       { function: 'writeCheckpoint', beside: 'copyState', change: { returns: 'undefined' } },
     ],
@@ -393,7 +392,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A refusal goes on for ever if the notice of its end is lost.',
     profile: 'quick',
     model: 'memory',
-    seed: 4,
+    test: 'test/node/apply/memory.test.ts',
     places: [{ function: 'tickMemory', change: { without: 'delete' } }],
   },
   {
@@ -426,7 +425,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A merge gives its source the present voters of its target, of which one is being readmitted.',
     profile: 'everything',
     model: 'everything',
-    seed: 44,
+    test: 'test/node/membership/changes-at-once.test.ts',
     places: [
       { function: 'obstacleOf', beside: 'alignedRoles', change: { returns: 'undefined' } },
       { function: 'lastingMembers', change: { returns: '{ voters, learners }' } },
@@ -446,7 +445,6 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A node that cannot store or apply makes the writes of its recipes through its own replica.',
     profile: 'everything',
     model: 'everything',
-    seed: 157,
     test: 'test/node/reads/lag.test.ts',
     places: [{ function: 'mayWriteThere', change: { returns: 'false' } }],
   },
@@ -455,7 +453,6 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A checkpoint drops the log that a follower is working off.',
     profile: 'everything',
     model: 'everything',
-    seed: 60,
     test: 'test/node/snapshots/catch-up.test.ts',
     places: [{ function: 'lowestCatchUp', change: { returns: 'undefined' } }],
   },
@@ -545,7 +542,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A query of a service runs on the local replica without waiting for the leader.',
     profile: 'moments',
     model: 'busy',
-    seed: 2,
+    test: 'test/services/direct-calls.test.ts',
     places: [{ function: 'submitQuery', change: { condition: 'always', at: 3 } }],
   },
 ];

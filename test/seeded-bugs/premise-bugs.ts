@@ -4,8 +4,8 @@
 import type { SeededBug } from './bug.ts';
 
 /** For a bug that a file of tests finds. */
-function foundBy(test: string): Pick<SeededBug, 'profile' | 'seed' | 'test'> {
-  return { profile: 'membership', seed: 1, test };
+function foundBy(test: string) {
+  return { profile: 'membership', test } as const;
 }
 
 const bySearch = foundBy('test/raft/search/search.test.ts');
@@ -62,7 +62,6 @@ export const premiseBugs: readonly SeededBug[] = [
     id: 'pre-vote-teaches-no-term',
     says: 'A replica that learns a commit from a pre-vote stays in its older term.',
     profile: 'shortcuts',
-    seed: 1,
     test: 'test/raft/paper/pre-vote.test.ts',
     places: [{ function: 'learnCommitted', change: { without: 'becomeFollower' } }],
   },

@@ -8,7 +8,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A worker that has lost a run still writes to it while another holds it.',
     profile: 'calm',
     model: 'workflows',
-    seed: 2,
+    test: 'test/workflows/fencing.test.ts',
     places: [
       {
         function: 'save',
@@ -22,7 +22,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'The answer to an earlier history of a run ends a wait of the present one.',
     profile: 'calm',
     model: 'workflows',
-    seed: 36,
+    test: 'test/workflows/fencing.test.ts',
     places: [{ function: 'waitAt', change: { only: 'right', of: '&&' } }],
   },
   {
@@ -115,7 +115,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A guard lets a run skip a step that it has begun.',
     profile: 'calm',
     model: 'workflows',
-    seed: 71,
+    test: 'test/workflows/guards.test.ts',
     places: [{ function: 'addNote', beside: 'reopen', change: { without: 'set', at: 2 } }],
   },
   {
@@ -155,7 +155,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A completed run does not name an effect whose result its function has not got.',
     profile: 'calm',
     model: 'workflows',
-    seed: 8,
+    test: 'src/workflows/service/waits.test.ts',
     places: [{ function: 'noteUnused', change: { returns: 'undefined' } }],
   },
   {
@@ -230,7 +230,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A run goes on without the signal that is held back from its flag.',
     profile: 'calm',
     model: 'workflows',
-    seed: 10,
+    test: 'test/workflows/rules.test.ts',
     places: [{ function: 'wouldMatter', change: { returns: 'false' } }],
   },
   {
@@ -238,7 +238,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A wait times out while its signal waits for the next write of the worker.',
     profile: 'calm',
     model: 'workflows',
-    seed: 2,
+    test: 'src/workflows/service/signals.test.ts',
     places: [{ function: 'timeOut', beside: 'takerOf', change: { condition: 'always', at: 2 } }],
   },
   {
@@ -246,7 +246,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A wait times out by the list of the code that has begun it.',
     profile: 'calm',
     model: 'workflows',
-    seed: 66,
+    test: 'src/workflows/service/signals.test.ts',
     places: [
       { function: 'timeOut', beside: 'takerOf', change: { condition: 'never' } },
       { function: 'relist', beside: 'takerOf', change: { returns: 'undefined' } },
@@ -276,7 +276,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A run does both a removed step and the one that replaces it.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
+    test: 'test/workflows/guards.test.ts',
     places: [{ function: 'mayBeRemoved', change: { returns: 'false' } }],
   },
   {
@@ -284,7 +284,6 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'Older code runs a step although a lost worker may have run its replacement.',
     profile: 'calm',
     model: 'workflows',
-    seed: 41,
     test: 'test/workflows/guards.test.ts',
     places: [{ function: 'rivalOf', beside: 'doubtOf', change: { returns: 'undefined' } }],
   },
@@ -293,7 +292,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A retry drops the last caught error, whatever the function has thrown.',
     profile: 'calm',
     model: 'workflows',
-    seed: 10,
+    test: 'test/workflows/thrown-again.test.ts',
     places: [
       {
         function: 'sourceOf',
@@ -323,7 +322,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A run that has left an effect with an undo is settled by continueAsNew.',
     profile: 'calm',
     model: 'workflows',
-    seed: 10,
+    test: 'test/workflows/earlier-releases.test.ts',
     places: [{ function: 'carriedUnsettledOf', change: { returns: '[]' } }],
   },
   {

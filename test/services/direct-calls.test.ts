@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import { sleep } from '../../src/base/sleep.ts';
 import { command, defineMachine, type NodeOptions, query, unchecked } from '../../src/index.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
+import { loseAppends } from '../support/lost-appends.ts';
 import { codeOf, nodeCluster } from '../support/node-cluster.ts';
 
 const byOwner = {
@@ -46,6 +47,16 @@ test('a caller shares nothing with the state, or with the input that a query get
   assert.deepEqual(items, ['pear', 'plum', 'date']);
   const pass = [at('a').fail({ owner: 'ada' }).catch(codeOf), at('a').items({ owner: 'ada' })];
   assert.deepEqual(await drive(Promise.all(pass)), ['REQUEST_REFUSED', ['pear']]);
+});
+
+test('a query on a follower waits for the acknowledged commands that it lacks', async () => {
+  await using cluster = await opened();
+  const { at, drive } = cluster;
+  await drive(at('b').fill({ owner: 'ada', items: ['pear'] }));
+  const endLosses = loseAppends(cluster, ({ to, hasEntries }) => to === 'b' && hasEntries);
+  await drive(at('a').fill({ owner: 'ada', items: ['plum'] }));
+  cluster.time.setTimer(20, endLosses);
+  assert.deepEqual(await drive(at('b').items({ owner: 'ada' })), ['plum']);
 });
 
 test('queries follow their keys through a split (slow)', async () => {

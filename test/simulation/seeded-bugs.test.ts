@@ -9,7 +9,7 @@ import { failingTest, findBug } from '../seeded-bugs/find.ts';
 import { sized } from '../support/test-size.ts';
 
 /** Found within a moment of almost any seed, so that a change of the sources does not hide them. */
-const quickest = ['half-is-a-quorum', 'earlier-term-counts', 'window-never-freed'];
+const quickest = ['half-is-a-quorum', 'vote-not-synced', 'window-never-freed'];
 
 for (const bug of seededBugs.filter(({ id }) => sized(quickest.includes(id), true))) {
   test(`the simulator finds out: ${bug.says}`, async () => {

@@ -358,6 +358,16 @@ test('an idle replica is rebuilt at the index of its own checkpoint, from a mino
   assert.deepEqual(cluster.machineOf('b').words, ['one', 'trusted']);
 });
 
+test('a rebuild copies a change that the idle trusted replica has had since its checkpoint', async () => {
+  await using cluster = await opened();
+  await cluster.write('one');
+  await cluster.drive(cluster.node('a').checkpoint(1));
+  await cluster.run(100);
+  cluster.machineOf('c').words.push('trusted');
+  await cluster.drive(cluster.node('a').rebuild(1, { nodeId: 'b', from: 'c' }));
+  assert.deepEqual(cluster.machineOf('b').words, ['one', 'trusted']);
+});
+
 test('a rebuild that cannot be done says why, changes nothing, and lets the replica go on (slow)', async () => {
   await using cluster = await opened();
   await cluster.write('one');

@@ -42,6 +42,23 @@ test('a write whose answer is lost with its leader takes effect once, and gets t
   assert.deepEqual(textsOf(cluster, 'c'), ['x']);
 });
 
+test('a new leader knows the repetition of a write that it has stored but not yet applied', async () => {
+  await using cluster = await ledCluster();
+  const others = ['b', 'c'];
+  for (const nodeId of others) {
+    cluster.network.setLink(nodeId, 'a', 'drop');
+    cluster.seat(nodeId).disk.latencyMs = 5;
+  }
+  void Promise.allSettled([put(cluster, 'a', keyed)]);
+  await cluster.run(20);
+  await cluster.crash('a');
+  await cluster.until(() => others.some((id) => cluster.node(id).isLeader(1)), 'another one leads');
+  const leader = cluster.node('b').isLeader(1) ? 'b' : 'c';
+  assert.deepEqual(textsOf(cluster, leader), []);
+  assert.equal((await cluster.drive(put(cluster, leader, keyed))).repeated, true);
+  assert.deepEqual(textsOf(cluster, leader), ['x']);
+});
+
 test('of calls with one key that are made at once on all nodes, one takes effect', async () => {
   await using cluster = await ledCluster();
   const commits = await cluster.drive(

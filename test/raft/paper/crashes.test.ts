@@ -20,7 +20,9 @@ import {
   newCluster,
   pass,
   plainElections,
+  proposeChange,
   proposeTexts,
+  remove,
   replicaOf,
   restart,
   settle,
@@ -59,6 +61,16 @@ describe('§5.5, thesis 3.8', () => {
       work(cluster, 1);
       assert.equal(intercept(cluster, 'requestVoteResponse')[0]?.rejected, true);
       assert.equal(stateOf(cluster, 1).votedFor, 2);
+    });
+
+    it(`a replica that crashed still knows that a change of the members is committed, with ${name}`, () => {
+      const cluster = ledCluster(mode);
+      proposeChange(cluster, 1, [remove(3)]);
+      pass(cluster, 2);
+      crash(cluster, 2);
+      restart(cluster, 2);
+      work(cluster, 2);
+      assert.deepEqual(stateOf(cluster, 2).confState.voters, [1, 2]);
     });
 
     it(`a vote in a term that was stored before is kept as well, with ${name}`, () => {
