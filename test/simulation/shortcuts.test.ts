@@ -3,17 +3,39 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { profiles } from '../../src/testing/simulation/plan/profiles.ts';
+import { type FaultProfile, profiles } from '../../src/testing/simulation/plan/profiles.ts';
 import { simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { reached } from '../support/simulated-runs.ts';
 import { keyValueProof } from './key-value-proof.ts';
 
 const seedsMax = 300;
 
+/** These need a campaign beside a leader and a busy disk, which the profile's seeds seldom have. */
+const rareStates = ['preVoteHurriedInSnapshot', 'preVoteHurriedInTransfer'];
+const manyCampaigns: FaultProfile = {
+  ...profiles.shortcuts,
+  weights: {
+    transfer: 12,
+    isolate: 10,
+    crash: 10,
+    slowDisk: 30,
+    slowLink: 3,
+    pause: 10,
+    forgetLeader: 10,
+    checkpoint: 30,
+  },
+  offPercent: 0,
+  gapMs: [80],
+  checkpointEntries: [5],
+};
+
 test('each shortcut is taken during a joint configuration, a snapshot and a transfer', async () => {
   let missing = profiles.shortcuts.promises;
   for (let seed = 1; seed <= seedsMax && missing.length > 0; seed++) {
-    const coverage = await reached('shortcuts', [seed], { durationMs: 6_000 });
+    const faults = missing.every((state) => rareStates.includes(state))
+      ? manyCampaigns
+      : 'shortcuts';
+    const coverage = await reached('shortcuts', [seed], { durationMs: 6_000, faults });
     missing = missing.filter((state) => coverage[state] === 0);
   }
   assert.deepEqual(missing, []);
