@@ -27,10 +27,11 @@ async function recorded(
   const lines: string[] = [];
   const record = { write: (line: string): void => void lines.push(line) };
   const over = { durationMs, record };
+  const proof = { ...keyValueProof(seed, profile, over), endsWithFailover: true };
   // The command runs this profile with the model of the same name.
   const result = await (profile === 'everything'
     ? simulate(modelProof(everything, seed, profile, over))
-    : simulate({ ...keyValueProof(seed, profile, over), endsWithFailover: true }));
+    : simulate(proof));
   assert.equal(result.report, undefined);
   return { digest: result.digest ?? '', lines };
 }

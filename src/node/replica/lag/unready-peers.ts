@@ -2,7 +2,7 @@
 // what a follower has stored, and a leader that stops has no time to ask. So the leader notes a
 // follower as unready when it sends it a snapshot, or when the follower's own survey (`surveys.ts`)
 // asks about the partition. It then asks until the follower has applied what it had itself.
-// A new leader has no such notes, so a follower that is behind asks it without waiting for a survey.
+// A new leader has no such notes, so a follower that is behind asks it before the next survey.
 
 import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
 import { isLeading } from '../replicas.ts';
