@@ -70,10 +70,10 @@ function resizedService(
     // keys, all ranges have about the same width. One that has shrunk to a quarter of the widest
     // has a few large or busy keys, and further splits would leave them together.
     splitterOf:
-      ({ range: { fromHash = 0, endHash = 0 } = {} }) =>
+      ({ partitionId, range: { fromHash = 0, endHash = 0 } = {} }) =>
       ({ unit, amount }) => {
         if (hasDatabase && unit === 'bytes' && amount > splitDatabaseBytesMax)
-          return `the split of a database of more than ${splitDatabaseBytesMax} bytes can make calls wait for minutes: run kommander partitions split when they can wait, or raise splitBytes`;
+          return `the split of a database of more than ${splitDatabaseBytesMax} bytes can make calls wait for minutes: raise splitBytes, or choose a quiet time to run \`kommander partitions split ${partitionId}\``;
         const { partitions } = node.partitionMap();
         const widths = partitions.map(({ machine, range }) =>
           machine === name && range ? range.endHash - range.fromHash : 0,
