@@ -2,6 +2,8 @@
 // Slow: every test restarts three nodes several times.
 
 import assert from 'node:assert/strict';
+import fs from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
@@ -53,6 +55,24 @@ async function withAdded(t: TestContext, settings: Partial<NodeOptions> = {}) {
   await deploy({ machines: all });
   await addToAll(cluster);
   return { cluster, deploy, start };
+}
+
+/** A backup streams the database of an absent service, and virtual time would not wait for that. */
+function readDatabasesAtOnce(t: TestContext): void {
+  const { createReadStream } = fs;
+  const { mock } = t.mock.method(
+    fs,
+    'createReadStream',
+    (path: string, range: { start: number }) =>
+      path.endsWith('.sqlite')
+        ? [fs.readFileSync(path).subarray(range.start)]
+        : createReadStream(path, range),
+  );
+  syncBuiltinESMExports();
+  t.after(() => {
+    mock.restore();
+    syncBuiltinESMExports();
+  });
 }
 
 /** The counts in the newest recovery point. */
@@ -251,6 +271,7 @@ test('messages to an absent service hold only the call that has sent them', asyn
 
 for (const isCompacted of [false, true])
   test(`the backup goes on without a service, and keeps its ${isCompacted ? 'state' : 'log'}`, async (t) => {
+    readDatabasesAtOnce(t);
     const [to, next] = [memoryStore(), memoryStore()];
     const { cluster, deploy, start } = await withAdded(t, {
       backup: { to, keep: '20s' },
