@@ -10,7 +10,6 @@ import {
   openWorkflows,
   type Workflow,
   type Workflows,
-  workflowMachine,
 } from '../../src/workflows/index.ts';
 import { parkedLimits } from '../../src/workflows/worker/worker.ts';
 import { aborted, reached, until, workflowCluster } from './support.ts';
@@ -49,19 +48,17 @@ test('a run of three steps costs four writes, and its id prevents a second start
   });
   flows.work([sum]);
   await flows.run(sum, 0);
-  const lastIndex = (): number | undefined =>
-    cluster
-      .node()
-      .status()
-      .partitions.find(
-        ({ partitionId }) =>
-          partitionId > 0 && partitionId === cluster.node().partitionOf('', workflowMachine),
-      )?.lastIndex;
   await cluster.advance(20);
-  const before = lastIndex() ?? 0;
+  // The log's last index would also count the library's own entries, which depend on timing.
+  let writeCount = 0;
+  const countWrite = (): void => {
+    writeCount += 1;
+  };
+  cluster.node().on('entryReplicated', countWrite);
   const expected = { total: 25, at: new Date(5), id: 'one' };
   assert.deepEqual(await flows.run(sum, 10, { id: 'one' }), expected);
-  assert.equal(lastIndex(), before + 4);
+  cluster.node().off('entryReplicated', countWrite);
+  assert.equal(writeCount, 4);
   assert.deepEqual(await flows.run(sum, 10, { id: 'one' }), expected);
   assert.equal(ran.length, 6);
   await assert.rejects(flows.start(sum, 11, { id: 'one' }), {
