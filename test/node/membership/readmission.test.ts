@@ -336,6 +336,40 @@ test('a node that was away during the readmission believes it when it is back, a
   await cluster.makeLeader('c');
 });
 
+for (const informant of ['a', 'b'])
+  test(`a node that has lost power before it stored its readmission runs once a peer knows of it, whatever an outdated one has said: told by ${informant} (slow)`, async () => {
+    await using cluster = nodeCluster({ nodes: 5 });
+    await cluster.openAll();
+    await cluster.leader();
+    await cluster.crash('a');
+    await wipe(cluster, 'c');
+    cluster.seat('c').disk.hold();
+    await cluster.drive(cluster.node('b').readmit('c'));
+    await cluster.until(() => cluster.node('c').status().state === 'running', 'c is readmitted');
+    await cluster.crash('c');
+    cluster.seat('c').disk.release();
+
+    // Its directory is as empty as before, and the only peer that it hears has missed everything.
+    const dropUnless = (...links: string[]) =>
+      cluster.network.dropWhen(
+        ({ from, to }) => /[ac]/.test(from + to) && !links.includes([from, to].toSorted().join('')),
+      );
+    dropUnless('ac');
+    await cluster.open('a');
+    const c = await cluster.open('c');
+    await cluster.until(() => c.status().state === 'refused', 'c believes a');
+
+    dropUnless('ac', informant === 'a' ? 'ab' : 'bc');
+    await cluster.until(() => c.status().state === 'running', 'c runs', 2 * electionMs);
+    cluster.network.dropWhen(undefined);
+    await untilDone(cluster, 'c');
+    // An administrator who follows the outdated advice changes nothing.
+    assert.equal((await cluster.drive(cluster.node('a').readmit('c'))).replicaId, numberOf(3, 1));
+    assert.equal(memberOf(cluster.node('a'), 'c').refused, false);
+    await cluster.makeLeader('c');
+    await cluster.drive(cluster.node('a').replicate(1, 'put', text('x')));
+  });
+
 test('what an operator says of a member ends its readmission (slow)', async () => {
   await using cluster = await withWipedC();
   await cluster.makeLeader('a', 0);

@@ -6,6 +6,7 @@
 import { isKommanderError } from '../../../base/errors.ts';
 import { isFormerReplicaIdOf } from '../../../cluster/roster.ts';
 import type { WantedMembers, WantedRole } from '../../../cluster/wanted-members.ts';
+import { isMetaStored } from '../../../node/replica/index.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { membersOf } from '../../../raft/membership.ts';
 import { noteAbsences } from '../checks/standbys.ts';
@@ -132,6 +133,10 @@ function advanceReadmission(world: World, host: Host): void {
     callNode(world, someProcess(world), (node) => node.readmit(host.nodeId));
     return;
   }
+  // Until the node has stored its readmission, a power loss leaves its directory as empty as
+  // before, and a peer that has missed the readmission rightly refuses it.
+  const layers = host.nodeProcess?.layers;
+  if (layers?.node.state !== 'running' || !isMetaStored(layers.replicas)) return;
   // The readmission is complete when no partition lists the node's former replica id any more.
   const replicas = [...configurations.values()].flatMap(({ confState }) => membersOf(confState));
   if (replicas.some((id) => isFormerReplicaIdOf(host.replicaId, id))) return;
