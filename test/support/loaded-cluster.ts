@@ -45,6 +45,7 @@ export interface Load {
   readonly timeoutMs?: number;
   /** The callers on a node abort each write after this time. */
   readonly abortMs?: number;
+  readonly priorities?: Record<Id, number>;
   readonly options?: Partial<StartOptions>;
 }
 
@@ -134,6 +135,7 @@ export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedC
         partitions,
         ...(kind !== 'command' && { stateMachine }),
         ...(load.at === 'client' && { http: { listen: '127.0.0.1:0', insecure: true } }),
+        ...(load.priorities && { electionPriority: load.priorities[nodeId] }),
         ...load.options,
         machines: {
           recipes: recipeMachine,

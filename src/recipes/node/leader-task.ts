@@ -10,7 +10,7 @@ import type { LeaseOptions } from '../leases/request.ts';
 import { errorText, onAbort } from '../library.ts';
 import { type Lock, lockOf } from '../locks/lock.ts';
 import { optionsCheck } from '../operation.ts';
-import type { NodeContext } from './partition.ts';
+import { announceLeaderTask, type NodeContext } from './partition.ts';
 
 /**
  * Works until `signal` is aborted. The run has ended when that has happened and the returned
@@ -65,6 +65,7 @@ export function startLeaderTask(
   let isRunning = false;
 
   const watchedTask: Task = async (run) => {
+    const announceEnd = announceLeaderTask(context);
     isRunning = true;
     try {
       await task(run);
@@ -73,6 +74,7 @@ export function startLeaderTask(
       await new Promise<void>((resolve) => onAbort(run.signal, resolve));
     } finally {
       isRunning = false;
+      announceEnd();
     }
   };
 

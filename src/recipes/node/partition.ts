@@ -13,7 +13,13 @@ import {
   type TypedMachine,
   type TypedPartition,
 } from '../../index.ts';
-import { type Context, type Link, type RecipeWriteOptions, waitedMsOf } from '../calls/context.ts';
+import {
+  type Context,
+  ignoreFailure,
+  type Link,
+  type RecipeWriteOptions,
+  waitedMsOf,
+} from '../calls/context.ts';
 import { isFollowUp } from '../calls/follow-ups.ts';
 import { falseIfQueryUnknown } from '../calls/version-check.ts';
 import { jsonTextOf, type OperationCall, type Version } from '../operation.ts';
@@ -29,9 +35,10 @@ export type NodeContext = Context & NodeLink;
 
 const urgent = { _isUrgent: true };
 
-/** Every node has this private method. */
-interface QuorumAware {
+/** Every node has these private methods. */
+interface OwnMethods {
   _lacksQuorum?(partitionId: PartitionId | undefined): boolean;
+  _countLeaderTask?(partitionId: PartitionId, change: 1 | -1): Promise<void>;
 }
 
 /** @param versionMin every command waits for this version */
@@ -123,7 +130,19 @@ function lacksQuorum(node: KommanderNode, partition: NodeLink['partition']): boo
     // An on-demand partition may not exist yet.
     if (!isKommanderError(error)) throw error;
   }
-  return (node as QuorumAware)._lacksQuorum?.(partitionId) === true;
+  return (node as OwnMethods)._lacksQuorum?.(partitionId) === true;
+}
+
+/**
+ * Tells the node that a leader task begins, so that it keeps the partition although its event loop
+ * is busy. @returns the function to call when the task has ended
+ */
+export function announceLeaderTask({ node, partition: { partitionId } }: NodeLink): () => void {
+  // The call fails only if the node's thread has ended.
+  const count = (change: 1 | -1): void =>
+    void (node as OwnMethods)._countLeaderTask?.(partitionId, change).catch(ignoreFailure);
+  count(1);
+  return () => count(-1);
 }
 
 /** @throws INVALID_ARGUMENT, UNKNOWN_PARTITION */

@@ -83,6 +83,7 @@ export function nodeProxy(parts: ProxyParts): KommanderNode {
     _readLog: (range) => thread.call('_readLog', [range]),
     _noteHttpCertificates: (state) => thread.call('_noteHttpCertificates', [state]),
     _unreadyReasons: () => thread.call('_unreadyReasons', []),
+    _countLeaderTask: (...given) => thread.call('_countLeaderTask', given),
     _cancelTimers: (...given) => thread.call('_cancelTimers', given),
     _migrateFirst: (...given) => thread.call('_migrateFirst', given),
     _life: lifecycle,

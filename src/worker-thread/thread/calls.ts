@@ -19,6 +19,7 @@ import { migrateFirst } from '../../node/api/upgrade/migrate-first.ts';
 import { awaitMachinePartitions } from '../../node/control/partitions/named-partitions.ts';
 import type { Layers } from '../../node/layers.ts';
 import { leaveCluster } from '../../node/node.ts';
+import { countLeaderTask } from '../../node/replica/lag/busy-loop.ts';
 import { partitionMoved, routedVersion } from '../../node/replica/range-versions.ts';
 import { partitionOf } from '../../node/replica/replicas.ts';
 import { awaitSwitch } from '../../node/replica/services/steps/switch-wait.ts';
@@ -118,6 +119,7 @@ function methodsOf(parts: ThreadParts): Methods {
     _readLog: (range) => layers.replicas.wal.read(range),
     _noteHttpCertificates: async (state) => noteHttpCertificates(layers.api, state),
     _unreadyReasons: async () => unreadyReasons(layers.api),
+    _countLeaderTask: async (id, change) => countLeaderTask(layers.replicas, id, change),
     _cancelTimers: (timers, options) => cancelTimers(layers.api, timers, options),
     _migrateFirst: (order, options) => migrateFirst(layers.api, order, options),
     awaitPlaced: (name, options) => awaitMachinePartitions(layers.control, name, options),

@@ -7,6 +7,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../../src/base/assert.ts';
 import type { KommanderNode } from '../../../src/index.ts';
+import { openRecipes, recipeMachine } from '../../../src/recipes/index.ts';
 import { type LoadedCluster, loadedCluster } from '../../support/loaded-cluster.ts';
 import { OfferedLoad } from '../../support/offered-load.ts';
 import { type Id, nodeIds } from '../../support/timed-cluster.ts';
@@ -92,12 +93,72 @@ test('the leadership does not go round if leading is the load', async (t) => {
   );
 });
 
-test('a later job on the new leader makes it give way too', async (t) => {
+const job = { turnMs: 300, seconds: 20 };
+
+for (const [minutes, verb] of [
+  [9, 'leaves it there'],
+  [10, 'makes it give way too'],
+] as const)
+  test(`a job on the new leader after ${minutes} minutes ${verb}`, async (t) => {
+    const cluster = await loadedCluster(t, { kind: 'command', at: 'a', costMs: 0.01 });
+    await cluster.drive(keepBusy(cluster, 'a', job));
+    const [successor] = (await leadersOf(cluster)) as [Id];
+    assert.notEqual(successor, 'a');
+    await cluster.time.run(minutes * 60_000);
+    await cluster.drive(keepBusy(cluster, successor, job));
+    assert.equal((await leadersOf(cluster)).includes(successor), minutes === 9);
+    // A load that keeps coming back keeps its leader beyond the ten minutes.
+    await cluster.time.run(60_000);
+    const before = await termsOf(cluster);
+    await cluster.drive(keepBusy(cluster, successor, job));
+    assert.deepEqual(await termsOf(cluster), before);
+  });
+
+test('a partition that was given back to a busy node does not move again soon', async (t) => {
   const cluster = await loadedCluster(t, { kind: 'command', at: 'a', costMs: 0.01 });
-  await cluster.drive(keepBusy(cluster, 'a', { turnMs: 300, seconds: 20 }));
-  const [successor] = (await leadersOf(cluster)) as [Id];
-  await cluster.drive(keepBusy(cluster, successor, { turnMs: 300, seconds: 20 }));
-  assert.ok(successor !== 'a' && !(await leadersOf(cluster)).includes(successor));
+  await cluster.drive(keepBusy(cluster, 'a', job));
+  await cluster.drive(cluster.on('a', (node) => node.transferLeadership(cluster.hotId, 'a')));
+  const before = await termsOf(cluster);
+  await cluster.drive(keepBusy(cluster, 'a', job));
+  assert.deepEqual(await termsOf(cluster), before);
+});
+
+test('a leader gives way to a lower priority only after a long spell', async (t) => {
+  const priorities = { a: 3, b: 2, c: 2 };
+  const cluster = await loadedCluster(t, { kind: 'command', at: 'a', costMs: 0.01, priorities });
+  await cluster.drive(keepBusy(cluster, 'a', { turnMs: 300, seconds: 28 }));
+  assert.deepEqual(await leadersOf(cluster), ['a']);
+  await cluster.time.run(5_000);
+  await cluster.drive(keepBusy(cluster, 'a', { turnMs: 300, seconds: 40 }));
+  assert.ok(!(await leadersOf(cluster)).includes('a'));
+});
+
+test('a busy leader keeps the partition of a leader task until that has ended', async (t) => {
+  const cluster = await loadedCluster(t, { kind: 'command', at: 'a', costMs: 0.01 });
+  const leads = (id: number) => cluster.drive(cluster.on('a', async (node) => node.isLeader(id)));
+  const recipes = await cluster.drive(
+    cluster.on('a', async (node) => openRecipes(node, { clock: cluster.loops.a })),
+  );
+  const { task, partitionId } = await cluster.drive(
+    cluster.on('a', async (node) => {
+      await recipes.lock('index').holder();
+      const { partitionId } = node.partition(recipeMachine);
+      await node.transferLeadership(partitionId, 'a');
+      return { task: recipes.leaderTask('index', () => {}), partitionId };
+    }),
+  );
+  await cluster.time.run(1_000);
+  const busy = keepBusy(cluster, 'a', { turnMs: 300, seconds: 45 });
+  await cluster.time.run(12_000);
+  assert.equal(await leads(cluster.hotId), false);
+  // The node does not ask the balancer to take the rest either.
+  const { nodes } = await cluster.drive(cluster.on('b', (node) => node.explainBalance()));
+  assert.equal(nodes.find(({ nodeId }) => nodeId === 'a')?.state, 'healthy');
+  await cluster.time.run(15_000);
+  assert.ok(task.isRunning);
+  await cluster.drive(cluster.on('a', () => recipes.close()));
+  await cluster.drive(busy);
+  assert.equal(await leads(partitionId), false);
 });
 
 test('a leader whose turns suddenly take a fifth of the timeout keeps all partitions', async (t) => {

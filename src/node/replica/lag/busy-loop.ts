@@ -1,13 +1,12 @@
 // The part of the comparison of speeds (`speeds.ts`) that concerns the event loop, and so the whole
 // node. A leader whose application takes long turns still sends its heartbeats, but every call in
-// the cluster waits for several of those turns. So it gives way if a quorum is much quicker.
-//
-// If leading is itself the load, the successor becomes busy just as the former leader recovers.
-// The successor then stays, or the leadership would go round.
+// the cluster waits for several of those turns. So it gives way if a quorum is much quicker, unless
+// `loop-verdict.ts` has a reason to stay.
 
+import { assert } from '../../../base/assert.ts';
 import { nothing, optional, record, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
-import { isMajority } from '../../../raft/quorum.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
 import type { ReplicaId } from '../../../raft/types.ts';
 import { callPeer, isUnknownCall, type Topic } from '../../peers/index.ts';
 import { limitsIn, nowMs } from '../../shared/index.ts';
@@ -18,6 +17,7 @@ import { isLeading } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { cannotStore } from './lagging-replica.ts';
+import { type LoopSpeed, type LoopVerdict, loopVerdict } from './loop-verdict.ts';
 
 /** Times are in milliseconds, because a busy node has few ticks. */
 const loopLimits = {
@@ -25,22 +25,10 @@ const loopLimits = {
   delayMs: 100,
   /** A leader gives way once its loop has been busy for so long. */
   lastingMs: 3_000,
-  /** A peer is much quicker if its recent delays are shorter by this factor. */
-  quickerFactor: 4,
-  /** A node that becomes busy so soon after a peer has given way has inherited that peer's load. */
-  inheritanceMs: 10_000,
-  /** It then stays until it has not been busy for so long. */
-  stayMs: 600_000,
   /** The weight of a tick in the average delay, and what each tick leaves of the peak. */
   tickWeight: 1 / 4,
   peakDecay: 31 / 32,
 } as const;
-
-interface LoopSpeed {
-  /** Undefined if the node is unfit to lead for another reason. */
-  readonly peakMs: number | undefined;
-  readonly gaveWayAgoMs: number | undefined;
-}
 
 export const loopSpeedTopic: Topic<void, LoopSpeed, Replicas> = {
   name: 'loop-speed',
@@ -68,10 +56,7 @@ export function tickBusyLoop(replicas: Replicas, latenessMs: number): void {
   loop.peakMs = Math.max(loop.delayMs, loopLimits.peakDecay * loop.peakMs);
   if (loop.delayMs < loopLimits.delayMs) loop.busySinceMs = undefined;
   else loop.busySinceMs ??= nowMs(replicas);
-  if (!isLoopBusy(replicas)) return;
-  const now = nowMs(replicas);
-  if (now < loop.staysUntilMs) loop.staysUntilMs = now + loopLimits.stayMs;
-  else if (now >= loop.dueMs) void compareLoops(replicas);
+  if (isLoopBusy(replicas) && nowMs(replicas) >= loop.dueMs) void compareLoops(replicas);
 }
 
 /** Whether the event loop has been busy for long. */
@@ -80,8 +65,25 @@ export function isLoopBusy(replicas: Replicas): boolean {
   return busySinceMs !== undefined && nowMs(replicas) - busySinceMs >= loopLimits.lastingMs;
 }
 
-/** Whether the node has given way, and would do so again. */
-export function hasGivenWay({ lag: { loop } }: Replicas): boolean {
+/**
+ * Whether the node has given way, and would give any other partition away too. The balancer takes
+ * all leaderships from such a node, so one that runs a leader task does not count.
+ */
+export function isGivingWay(replicas: Replicas): boolean {
+  return hasGivenWay(replicas) && replicas.lag.leaderTaskCounts.size === 0;
+}
+
+/** Notes that a leader task of the recipes begins or ends on this node. A move would abort it. */
+export function countLeaderTask(replicas: Replicas, id: PartitionId, change: 1 | -1): void {
+  const { leaderTaskCounts } = replicas.lag;
+  const count = (leaderTaskCounts.get(id) ?? 0) + change;
+  assert(count >= 0, 'only a task that has begun ends');
+  if (count > 0) leaderTaskCounts.set(id, count);
+  else leaderTaskCounts.delete(id);
+}
+
+/** Whether the node has given way since its loop became busy. */
+function hasGivenWay({ lag: { loop } }: Replicas): boolean {
   return (loop.gaveWayAtMs ?? -Infinity) >= (loop.busySinceMs ?? Infinity);
 }
 
@@ -95,49 +97,59 @@ async function compareLoops(replicas: Replicas): Promise<void> {
   const led = [...partitions.values()].filter((partition) => isLeading(replicas, partition));
   const voters = [...new Set(led.flatMap(({ raft }) => raft.confState.voters))];
   loop.dueMs = Infinity;
-  const speeds = await Promise.all(
-    voters.map(async (id) => ({ id, ...(await loopSpeedOf(replicas, id)) })),
+  const speeds = new Map(
+    await Promise.all(voters.map(async (id) => [id, await loopSpeedOf(replicas, id)] as const)),
   );
   const now = nowMs(replicas);
   // An offer that is not taken holds up writes for an election timeout.
   loop.dueMs = now + Math.max(loopLimits.lastingMs, 2 * settings.electionMs);
   if (loop.busySinceMs === undefined) return;
-  const busyMs = now - loop.busySinceMs;
-  const hasPassedLoadOn = ({ gaveWayAgoMs = Infinity }: Partial<LoopSpeed>): boolean =>
-    gaveWayAgoMs - busyMs < loopLimits.inheritanceMs &&
-    gaveWayAgoMs > busyMs - loopLimits.lastingMs;
-  const quicker = speeds.filter(
-    ({ peakMs = Infinity }) => loopLimits.quickerFactor * peakMs < loop.delayMs,
-  );
-  if (quicker.some(hasPassedLoadOn)) loop.staysUntilMs = now + loopLimits.stayMs;
-  else
-    giveWay(
-      replicas,
-      led,
-      quicker.map(({ id }) => id),
-    );
-}
-
-function giveWay(
-  replicas: Replicas,
-  led: readonly Partition[],
-  quicker: readonly ReplicaId[],
-): void {
-  const { loop } = replicas.lag;
   let transferCount = 0;
   for (const partition of led) {
-    const { voters } = partition.raft.confState;
-    if (!isMajority(voters.filter((id) => quicker.includes(id)).length, voters)) continue;
-    // A node of priority 0 would hand the leadership back.
-    const candidates = transferCandidates(replicas, partition).filter(
-      (id) => quicker.includes(id) && priorityOf(replicas, id) !== 0,
-    );
-    if (!tryTransfer(replicas, partition, { candidates, attempt: Number(hasGivenWay(replicas)) }))
-      continue;
-    logGivenAway(replicas, partition, { loopDelayMs: Math.round(loop.delayMs) });
-    if (++transferCount === transfersMax) break;
+    const verdict = verdictOn(replicas, partition, speeds);
+    if (verdict === 'inherited') partition.lag.inheritedAtMs = now;
+    else if (verdict !== 'stay' && transferCount < transfersMax)
+      transferCount += Number(tryGiveWay(replicas, partition, verdict));
   }
-  if (transferCount > 0) loop.gaveWayAtMs = nowMs(replicas);
+  if (transferCount > 0) loop.gaveWayAtMs = now;
+}
+
+function verdictOn(
+  replicas: Replicas,
+  { id, lag, leadership, raft }: Partition,
+  speeds: ReadonlyMap<ReplicaId, Partial<LoopSpeed>>,
+): LoopVerdict {
+  const now = nowMs(replicas);
+  const { delayMs, busySinceMs = now } = replicas.lag.loop;
+  return loopVerdict({
+    delayMs,
+    busyMs: now - busySinceMs,
+    priority: replicas.settings.electionPriority,
+    hasLeaderTask: replicas.lag.leaderTaskCounts.has(id),
+    ledMs: now - leadership.electedAtMs,
+    offeredAgoMs: now - lag.offeredAtMs,
+    inheritedAgoMs: now - lag.inheritedAtMs,
+    voters: raft.confState.voters.map((voter) => ({
+      id: voter,
+      priority: priorityOf(replicas, voter),
+      ...speeds.get(voter),
+    })),
+  });
+}
+
+function tryGiveWay(
+  replicas: Replicas,
+  partition: Partition,
+  successors: readonly ReplicaId[],
+): boolean {
+  const candidates = transferCandidates(replicas, partition).filter((id) =>
+    successors.includes(id),
+  );
+  if (!tryTransfer(replicas, partition, { candidates, attempt: Number(hasGivenWay(replicas)) }))
+    return false;
+  partition.lag.offeredAtMs = nowMs(replicas);
+  logGivenAway(replicas, partition, { loopDelayMs: Math.round(replicas.lag.loop.delayMs) });
+  return true;
 }
 
 async function loopSpeedOf(replicas: Replicas, id: ReplicaId): Promise<Partial<LoopSpeed>> {

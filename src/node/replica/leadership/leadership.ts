@@ -27,7 +27,10 @@ export function noteSoftState(replicas: Replicas, partition: Partition, { role }
   } else {
     partition.leadership.reportedLeader = leader;
     if (leader !== undefined) replicas.meters.leaderChanges += 1;
-    if (leader === replicas.settings.nodeId) replicas.meters.electionsWon += 1;
+    if (leader === replicas.settings.nodeId) {
+      replicas.meters.electionsWon += 1;
+      partition.leadership.electedAtMs = nowMs(replicas);
+    }
     observeMassEvent(replicas, { level: 'info', name: 'leader-changed', fields });
     replicas.events.emit('leaderChanged', { partitionId: partition.id, leader, term });
   }

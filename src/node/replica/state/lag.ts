@@ -45,6 +45,10 @@ export interface Lag {
   verdictCount: number;
   /** How many of the latest such verdicts in a row came while the replica was the leader. */
   ledCount: number;
+  /** When this node last offered the partition to a voter with a quicker event loop. */
+  offeredAtMs: number;
+  /** When it last found that its loop is busy because it leads the partition. */
+  inheritedAtMs: number;
 }
 
 export function newLag(): Lag {
@@ -62,6 +66,8 @@ export function newLag(): Lag {
     wasCompared: false,
     verdictCount: 0,
     ledCount: 0,
+    offeredAtMs: -Infinity,
+    inheritedAtMs: -Infinity,
   };
 }
 
@@ -81,8 +87,6 @@ export interface LoopLag {
   dueMs: number;
   /** When the node last gave way because of its loop. */
   gaveWayAtMs: number | undefined;
-  /** Until when it does not give way, because leading has proved to be the load. */
-  staysUntilMs: number;
 }
 
 /** A follower that has not applied the logs of partitions led here (`lag/unready-peers.ts`). */
@@ -96,6 +100,8 @@ export interface UnreadyPeer {
 
 export interface NodeLag {
   readonly loop: LoopLag;
+  /** The leader tasks that run on this node, for the partitions that have any. */
+  readonly leaderTaskCounts: Map<PartitionId, number>;
   readonly unreadyPeers: Map<ReplicaId, UnreadyPeer>;
   /** What replicas had yet to apply when their leaders changed, since the last tick. */
   readonly backlogs: Map<PartitionId, LogIndex>;
@@ -125,8 +131,8 @@ export function newNodeLag(): NodeLag {
       busySinceMs: undefined,
       dueMs: -Infinity,
       gaveWayAtMs: undefined,
-      staysUntilMs: -Infinity,
     },
+    leaderTaskCounts: new Map(),
     unreadyPeers: new Map(),
     backlogs: new Map(),
     dueTick: 0,

@@ -13,6 +13,8 @@ export interface Leadership {
   readonly waits: Waits<NodeId, NodeId | undefined>;
   /** The leader in the last `leaderChanged` event. */
   reportedLeader: NodeId | undefined;
+  /** When this replica last became the leader. */
+  electedAtMs: number;
   /** The peer that last answered as the leader. A node without a replica knows no more. */
   discoveredLeader: NodeId | undefined;
   /** The search for the leader that is under way, on a node without a replica. */
@@ -33,6 +35,7 @@ export function newLeadership(): Leadership {
   return {
     waits: new Waits(),
     reportedLeader: undefined,
+    electedAtMs: -Infinity,
     discoveredLeader: undefined,
     search: undefined,
     commitWait: undefined,

@@ -562,6 +562,8 @@ export interface OwnNode extends KommanderNode {
   readonly _noteHttpCertificates?: (state: CertificateState) => Promise<void>;
   /** For the HTTP port: why the node is not ready; empty if it is. */
   readonly _unreadyReasons?: () => Promise<readonly string[]>;
+  /** For the recipes: a leader task begins or ends, which a busy event loop must not abort. */
+  readonly _countLeaderTask?: (partitionId: PartitionId, change: 1 | -1) => Promise<void>;
   /** For the HTTP port: the pending upgrade will cancel these timers. Returns its target build. */
   readonly _cancelTimers?: (
     timers: { readonly machine: string; readonly command: string },
