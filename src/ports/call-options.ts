@@ -30,3 +30,9 @@ export interface ReadOptions extends WaitOptions {
   /** As in `replicate`. */
   readonly key?: string | Uint8Array;
 }
+
+/**
+ * Private: whether a write passes those that wait because of overload. With `true` it does so only
+ * within the bound on such writes. `always` is for the renewals of leases.
+ */
+export type Urgency = boolean | 'always';

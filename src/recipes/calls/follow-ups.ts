@@ -19,7 +19,7 @@ const continuingKinds: ReadonlySet<string> = new Set([
 
 /**
  * Whether a command renews, ends or carries on work that was accepted before. Such a command is
- * neither held back nor refused because other writes overload the partition.
+ * urgent: it passes the writes that overload the partition.
  */
 export function isFollowUp({ kind }: OperationCall): boolean {
   return endingKinds.has(kind) || continuingKinds.has(kind);

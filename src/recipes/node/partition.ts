@@ -33,8 +33,6 @@ export interface NodeLink extends Link {
 
 export type NodeContext = Context & NodeLink;
 
-const urgent = { _isUrgent: true };
-
 /** Every node has these private methods. */
 interface OwnMethods {
   _lacksQuorum?(partitionId: PartitionId | undefined): boolean;
@@ -52,7 +50,7 @@ export function linkOf(
   let knownVersion = 1;
   const neededBy = (call: OperationCall): number => Math.max(versionMin, versionOf(call));
   const replicate: Link['write'] = (call, options) =>
-    partition.replicate(call, { ...options, ...(isFollowUp(call) && urgent), retry: true });
+    partition.replicate(call, { ...options, ...urgencyOf(call), retry: true });
 
   /**
    * An idempotency key may expire while its call waits, so this tells the node when the call began,
@@ -120,6 +118,11 @@ export function linkOf(
     lacksQuorum: () => lacksQuorum(node, partition),
     warn: (message) => process.emitWarning(message),
   };
+}
+
+function urgencyOf(call: OperationCall): object | undefined {
+  if (!isFollowUp(call)) return undefined;
+  return { _isUrgent: call.kind === 'lease.renew' ? 'always' : true };
 }
 
 function lacksQuorum(node: KommanderNode, partition: NodeLink['partition']): boolean {

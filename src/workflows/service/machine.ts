@@ -105,7 +105,8 @@ function commandsOf(version: number) {
     confirmPlace: command({ key: byRun }, inShard(confirmPlace)),
   };
   for (const name of workerCommands)
-    if (name in commands) Object.assign(commands[name], { _isUrgent: true });
+    if (name in commands)
+      Object.assign(commands[name], { _isUrgent: name === 'renew' ? 'always' : true });
   return commands;
 }
 

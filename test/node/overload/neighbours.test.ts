@@ -77,6 +77,20 @@ const workloads: Record<string, Workload> = {
     sources: [{ ...light, at: 'a', calls: { perSecond: 100, seconds: 14 } }],
     incidents: [{ kind: 'slowSyncs', atMs: 2_000, on: ['b', 'c'], ms: 400 }],
   },
+  ...Object.fromEntries(
+    [16, 1_000].map((bytes) => [
+      `an import of records of ${bytes} bytes after the syncs of the followers have become slow`,
+      {
+        roundTripMs: 70,
+        syncMs: 20,
+        sources: [
+          { ...light, at: 'a', timeoutMs: 5_000 },
+          { ...bulk, fromMs: 3_000, calls: { count: 2_000 }, costMs: 0.1, timeoutMs: 9_000, bytes },
+        ],
+        incidents: [{ kind: 'slowSyncs', atMs: 500, on: ['b', 'c'], ms: 500 }],
+      },
+    ]),
+  ),
 };
 for (const [name, workload] of Object.entries(workloads))
   test(`no call fails: ${name}`, async () => {

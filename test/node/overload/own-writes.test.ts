@@ -59,6 +59,24 @@ for (const at of ['a', 'b'] as const) {
   });
 }
 
+test('a lock is kept beside more kept entries than the disks can renew', async (t) => {
+  t.mock.method(process, 'emitWarning', () => {});
+  const cluster = await loadedCluster(t, { kind: 'map', at: 'b', costMs: 8 });
+  const { loop, lock } = must(cluster.sites[0], 'b has callers');
+  const lease = await cluster.drive(loop.run(lock));
+  const recipes = await cluster.drive(
+    cluster.on('b', async (node) => openRecipes(node, { clock: loop })),
+  );
+  const keep = (key: string) => recipes.map('online').keepAlive(key, 'x'.repeat(4_000));
+  for (let step = 0; step < 100; step++) {
+    const keys = Array.from({ length: step < 40 ? 15 : 0 }, (_, at) => `${step}-${at}`);
+    void loop.run(() => Promise.allSettled(keys.map(keep)));
+    await cluster.time.run(250);
+  }
+  assert.equal(lease.signal.aborted, false);
+  await cluster.drive(loop.run(() => recipes.close()));
+});
+
 test("a follower's own write outlasts a leader whose queue is full", async (t) => {
   const options = { queuedEntriesMax: 8 };
   const cluster = await loadedCluster(t, { kind: 'command', at: 'all', costMs: 30, options });
@@ -74,6 +92,23 @@ test("a follower's own write outlasts a leader whose queue is full", async (t) =
     undefined,
   );
 });
+
+for (const at of ['a', 'b'] as const)
+  test(`urgent writes without a session have the same bound, also if they go straight to the leader: ${at}`, async (t) => {
+    const cluster = await loadedCluster(t, { kind: 'raw', at: 'a', costMs: 4 });
+    const leader = must(cluster.sites[0], 'a has callers');
+    cluster.disk.b = 20_000;
+    const writes = () => Array.from({ length: 1_500 }, () => leader.write(0, { timeoutMs: 9_000 }));
+    void leader.loop.run(() => Promise.allSettled(writes()));
+    await cluster.time.run(2_000);
+    const write = (serial: string, _isUrgent: boolean | 'always', options = { _isUrgent }) =>
+      cluster.on(at, (node) => node.route('key').replicate('put', serial.padEnd(70_000), options));
+    await cluster.drive(Promise.all([write('1', true), write('2', true), write('3', 'always')]));
+    cluster.disk.b = 0;
+    await cluster.time.run(1_000);
+    const havePassed = [1, 2, 3].map((serial) => cluster.applied.slice(0, 1_000).includes(serial));
+    assert.deepEqual(havePassed, [true, false, true]);
+  });
 
 for (const isUrgent of [false, true])
   test(`a write without a session from a node that cannot store ${isUrgent ? 'passes' : 'waits behind'} those that the leader holds`, async (t) => {

@@ -21,6 +21,7 @@ import { damageOf } from '../machine-store/store-troubles.ts';
 import { noReplica } from '../proposals/errors.ts';
 import { submitProposal } from '../proposals/proposals.ts';
 import { tryShareProposal } from '../proposals/shared-proposals.ts';
+import { sendUrgent } from '../proposals/urgent-writes.ts';
 import type { Write } from '../proposals/write.ts';
 import { isAtVersion, partitionMoved } from '../range-versions.ts';
 import { awaitedParent } from '../ranges/split.ts';
@@ -72,6 +73,10 @@ export function writeHere(
   probe?: Probe,
 ): Promise<CommitResult> {
   checkServing(replicas, partition);
+  if (write.isUrgent === true)
+    return sendUrgent(partition, write.payloads, (isUrgent) =>
+      writeHere(replicas, partition, { ...write, isUrgent }, rangeVersion, probe),
+    );
   try {
     // Concurrent writes share one proposal where they can.
     const shared = tryShareProposal(replicas, partition, write, rangeVersion, probe);

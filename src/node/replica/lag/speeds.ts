@@ -95,7 +95,8 @@ function isMachineLimiting(replicas: Replicas, { lag, proposals }: Partition, ow
   return heldCount > 0 && busyMs >= (nowMs(replicas) - busySinceMs) / 2;
 }
 
-function isDiskSaturated({ ownStalls, writer }: Replicas): boolean {
+/** Whether this node's disk is busy most of the time, with long syncs. */
+export function isDiskSaturated({ ownStalls, writer }: Replicas): boolean {
   return ownStalls.diskShare >= saturation.share && writer.recentSyncs.longMs >= saturation.syncMs;
 }
 

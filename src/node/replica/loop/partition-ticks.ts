@@ -57,7 +57,10 @@ export function tickPartitions(replicas: Replicas): void {
 
 /** Expires the deadlines of callers, and stops watching the partitions that need no timer. */
 export function sweepPartitions(replicas: Replicas): void {
-  for (const partition of replicas.turns.tickedPartitions) {
+  const { turns } = replicas;
+  turns.writingCount = 0;
+  for (const partition of turns.tickedPartitions) {
+    if (partition.proposals.entries > 0) turns.writingCount += 1;
     if (hasCallers(partition)) {
       expireProposals(replicas, partition);
       // A change that waits for its voters gets its verdict in time, even if the leader sleeps.

@@ -2,20 +2,20 @@
 
 import { type KommanderError, withUnknownEffect } from '../../../base/errors.ts';
 import type { Partition } from '../state/partition.ts';
-import type { Admission, Proposal } from '../state/proposals.ts';
+import { type Admission, isAdmitted, type Proposal } from '../state/proposals.ts';
 
 export function count({ proposals }: Partition, proposal: Proposal): void {
   proposals.entries += proposal.weight;
   proposals.bytes += proposal.bytes;
   if (proposal.systemType !== undefined) proposals.systemCount += 1;
-  if (proposal.serial > 0) countSent(proposals.admission as Admission, proposal, 1);
+  if (isAdmitted(proposal)) countSent(proposals.admission as Admission, proposal, 1);
 }
 
 export function uncountProposal({ proposals }: Partition, proposal: Proposal): void {
   proposals.entries -= proposal.weight;
   proposals.bytes -= proposal.bytes;
   if (proposal.systemType !== undefined) proposals.systemCount -= 1;
-  if (proposal.serial > 0) countSent(proposals.admission as Admission, proposal, -1);
+  if (isAdmitted(proposal)) countSent(proposals.admission as Admission, proposal, -1);
 }
 
 /** Adds an admitted write to those that are under way, or takes it away. */

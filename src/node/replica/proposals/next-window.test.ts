@@ -9,24 +9,19 @@ import { countMaxOf, nextWindow, queueDelayMs } from './next-window.ts';
 interface Path {
   readonly baseMs: number;
   readonly entryMs: number;
-  /** What the node stores for other partitions. */
-  readonly otherBytesPerMs?: number;
-  readonly isBystander?: boolean;
 }
 
 function measured(path: Path, count: number, isHolding: boolean): Measurement {
-  const { baseMs, entryMs, otherBytesPerMs = 0, isBystander = false } = path;
+  const { baseMs, entryMs } = path;
   const latencyMs = baseMs + count * entryMs;
   return {
     latencyMs,
     count,
     ownCount: count,
     ownBytes: 100 * count,
-    storedBytesPerMs: otherBytesPerMs + (100 * count) / latencyMs,
     applyMs: 0,
     fixedMs: 0,
     delayMs: queueDelayMs,
-    isBystander,
     isHolding,
   };
 }
@@ -74,27 +69,9 @@ test('a latency that jumps although the load has not is the base', () => {
   assert.partialDeepStrictEqual(window, { baseMs: 810, limit: Infinity });
 });
 
-test('decreases that only cost throughput are undone, however small each is', () => {
-  for (const baseMs of [450, 500, 700, 1_000]) {
-    const usual = { baseMs: 10, entryMs: 1 };
-    const before = after(after(firstWindow, usual, 1), usual, 150);
-    const slow = { baseMs, entryMs: 0.01 };
-    assert.ok(after(before, slow, 150).limit < 150, `${baseMs} ms look like overload at first`);
-    assert.ok(after(before, slow, 150, 6).limit >= 150, `${baseMs} ms prove to be the base`);
-  }
-});
-
-test('a bystander is not throttled for the latency of its neighbours', () => {
-  const usual = { baseMs: 10, entryMs: 1 };
-  const before = after(after(firstWindow, usual, 1), usual, 150);
-  const beside = { baseMs: 600, entryMs: 0.001, otherBytesPerMs: 10_000 };
-  assert.ok(after(before, { ...beside, isBystander: true }, 150, 3).limit >= 150);
-  assert.ok(after(before, beside, 150, 3).limit < 50, 'one that shares the load gives way');
-});
-
 test('a window of one entry grows again', () => {
   const least = { ...after(firstWindow, near, 1), limit: 1, lowestMs: 900 };
-  const beside = { baseMs: 900, entryMs: 1, otherBytesPerMs: 10_000 };
+  const beside = { baseMs: 900, entryMs: 1 };
   const last = measured(beside, 1, true);
   assert.ok(after({ ...least, last }, beside, 100, 10).limit > 4);
 });

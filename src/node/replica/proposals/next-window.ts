@@ -4,7 +4,8 @@
 //
 // A latency has two parts. The queue of this partition's own entries causes one, and a smaller
 // window shortens it. The rest is the base: a distant quorum, a slow sync, or the work of others.
-// A smaller window only costs throughput there, so the target latency grows with the base.
+// A smaller window only costs throughput there, so the target latency grows with the base. Where
+// the base is not recognized, the floor (`floor.ts`) limits the harm.
 
 import type { Measurement, Window } from '../state/window.ts';
 
@@ -16,6 +17,8 @@ export const quickMs = 20;
 export const toleranceFactor = 1.5;
 /** Nodes and windows try for this multiple of what they have used. */
 export const growthFactor = 1.25;
+/** A node always gets this part of the window, so that other nodes cannot starve its callers. */
+export const shareMin: number = 1 / 4;
 
 /** The part of a burst that is tried first. */
 const trialCount = 2_048;
@@ -23,8 +26,6 @@ const trialCount = 2_048;
 const pipelineDepth = 3;
 /** What is left of a window or base that is decreased, and of a latency that has clearly fallen. */
 const decreaseFactor = 0.75;
-/** If the node's throughput falls to this share, a decrease has left the disk idle. */
-const idleShare = 1 / 3;
 /** A latency that grows this many times faster than the load has another cause. */
 const jumpFactor = 8;
 
@@ -43,39 +44,22 @@ export function countMaxOf({ limit, baseMs, last }: Window): number {
 export function nextWindow(window: Window, measured: Measurement): Window {
   const { latencyMs, count, ownCount, delayMs, isHolding } = measured;
   const { limit, lowestMs } = window;
-  // The decreases since that measurement have not shortened the latency so far.
-  const before =
-    latencyMs > decreaseFactor * (window.beforeDecrease?.latencyMs ?? Infinity)
-      ? window.beforeDecrease
-      : undefined;
-  const wasInVain =
-    before !== undefined &&
-    count < before.count / 2 &&
-    measured.storedBytesPerMs < idleShare * before.storedBytesPerMs;
-  const baseMs = nextBaseMs(window, measured, wasInVain);
+  const baseMs = nextBaseMs(window, measured);
   const next = {
     baseMs,
     lowestMs: Math.min(latencyMs, isHolding ? lowestMs : growthFactor * lowestMs + 1),
     share: (window.share + ownCount / count) / 2,
     last: measured,
-    beforeDecrease: wasInVain ? undefined : before,
   };
   const targetMs = targetMsFor(baseMs, delayMs);
   const fittingCount = fittingCountOf(measured, targetMs);
-  if (latencyMs > toleranceFactor * targetMs) {
-    const beforeDecrease = next.beforeDecrease ?? measured;
-    return { ...next, limit: Math.max(1, decreaseFactor * fittingCount), beforeDecrease };
-  }
+  if (latencyMs > toleranceFactor * targetMs)
+    return { ...next, limit: Math.max(1, decreaseFactor * fittingCount) };
   const isUnused = latencyMs < targetMs / 2 && count < limit / 2 && !isHolding;
-  if (isUnused) return withoutLimit(next);
+  if (isUnused) return { ...next, limit: Infinity };
   // The window grows even at the target, or a latency that happens to equal it would freeze it.
-  const grownCount = growthFactor * (wasInVain ? before.count : Math.min(count, limit));
+  const grownCount = growthFactor * Math.min(count, limit);
   return { ...next, limit: Math.max(limit, fittingCount, grownCount) };
-}
-
-/** The window once the load has fallen. */
-export function withoutLimit(window: Omit<Window, 'limit'>): Window {
-  return { ...window, limit: Infinity, beforeDecrease: undefined };
 }
 
 /** How many entries are completed in `targetMs`, at the measured throughput (Little's law). */
@@ -83,11 +67,11 @@ function fittingCountOf({ count, latencyMs }: Measurement, targetMs: number): nu
   return latencyMs > 0 ? (count * targetMs) / latencyMs : Infinity;
 }
 
-function nextBaseMs(window: Window, measured: Measurement, wasInVain: boolean): number {
+function nextBaseMs(window: Window, measured: Measurement): number {
   const { baseMs, lowestMs, last } = window;
   const { latencyMs, count, applyMs, fixedMs, isHolding } = measured;
   let estimateMs = last === undefined ? queueDelayMs : baseMs;
-  if (wasInVain || hasOtherCause(last, measured)) estimateMs = latencyMs - applyMs;
+  if (hasOtherCause(last, measured)) estimateMs = latencyMs - applyMs;
   // A window of one entry cannot be decreased, but the queue may be that of other partitions.
   else if (count === 1) estimateMs = Math.max(estimateMs, latencyMs / pipelineDepth);
   // The base may have been measured in a stall, or behind the writes of others.
@@ -98,9 +82,9 @@ function nextBaseMs(window: Window, measured: Measurement, wasInVain: boolean): 
 
 /** Whether the load of this partition cannot explain the latency. */
 function hasOtherCause(last: Measurement | undefined, measured: Measurement): boolean {
-  const { latencyMs, count, ownCount, ownBytes, isBystander, isHolding } = measured;
+  const { latencyMs, count, ownCount, ownBytes, isHolding } = measured;
   if (count === 1 && !isHolding) return true;
   if (last === undefined || latencyMs < queueDelayMs) return false;
   const growth = Math.max(1, ownCount / last.ownCount, ownBytes / last.ownBytes);
-  return isBystander || latencyMs > jumpFactor * growth * last.latencyMs;
+  return latencyMs > jumpFactor * growth * last.latencyMs;
 }

@@ -17,6 +17,8 @@ export interface Turns {
    * stopped or have no replica.
    */
   readonly tickedPartitions: Set<Partition>;
+  /** How many of them had unanswered writes at the last tick. @owner replica/loop */
+  writingCount: number;
   /** A turn is running or about to begin, so new work needs no other one. */
   isScheduled: boolean;
   /** The next turn begins with `ReplicaOwner.onTurn`. */
@@ -62,6 +64,7 @@ export function newTurns(clock: Clock): Turns {
     },
     budget: new TimeBudget(clock),
     tickedPartitions: new Set(),
+    writingCount: 0,
     isScheduled: false,
     isOwnerDue: false,
     isCallerExpected: false,

@@ -8,16 +8,12 @@ export interface Measurement {
   readonly count: number;
   readonly ownCount: number;
   readonly ownBytes: number;
-  /** What the node has stored meanwhile, for all partitions. */
-  readonly storedBytesPerMs: number;
   /** What the entries before the sampled one have needed in the state machine. */
   readonly applyMs: number;
   /** What was spent at any load: on the smallest sync, or on timers and messages. */
   readonly fixedMs: number;
   /** The time for which entries of this partition may wait behind others. */
   readonly delayMs: number;
-  /** This node's entries were a trifle among those of other nodes and partitions. */
-  readonly isBystander: boolean;
   readonly isHolding: boolean;
 }
 
@@ -31,8 +27,6 @@ export interface Window {
   /** How much of the partition's recent work has come from this node, up to 1. */
   readonly share: number;
   readonly last: Measurement | undefined;
-  /** What has caused a decrease whose effect is yet to be measured. */
-  readonly beforeDecrease: Measurement | undefined;
 }
 
 export const firstWindow: Window = {
@@ -41,5 +35,4 @@ export const firstWindow: Window = {
   lowestMs: Infinity,
   share: 1,
   last: undefined,
-  beforeDecrease: undefined,
 };

@@ -67,7 +67,8 @@ async function write(
   command: LeaseCommand,
   { signal }: HttpContext,
 ): Promise<LeaseState | undefined> {
-  const options = { signal, _isUrgent: command.kind !== 'grant' };
+  const _isUrgent = command.kind === 'renew' ? 'always' : command.kind !== 'grant';
+  const options = { signal, _isUrgent };
   const { result } = await writeExtended(store, command.lease, command, options);
   return (result as LeaseResult).state;
 }

@@ -78,7 +78,8 @@ export function writeParsed(
   resultHandler?: ResultHandler,
 ): Promise<unknown> {
   const { access, operation } = method;
-  const options = operation._isUrgent ? { ...given, _isUrgent: true } : given;
+  const { _isUrgent } = operation;
+  const options = _isUrgent ? { ...given, _isUrgent } : given;
   const { directCalls } = access.owner;
   const key = validKey(operation, input);
   // A key is "drawn" if the schema may have generated it, say as a random default. A retry with the

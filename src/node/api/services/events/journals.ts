@@ -101,7 +101,8 @@ export class Journals {
       // If the partition still runs a version that is a plain `apply` function, that would treat
       // the entry as a command that it cannot decode.
       await this.#awaitVersionWithEvents(range, limits);
-      const urgent = { ...limits, _isUrgent: true };
+      // These steps take and renew the claims of the few consumers, which are leases.
+      const urgent = { ...limits, _isUrgent: 'always' as const };
       const { partitionId, index, result } = await route.replicate(callType, data, urgent);
       this.noteIndex(partitionId, index);
       resultOf(result);

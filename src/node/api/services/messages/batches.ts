@@ -238,7 +238,7 @@ async function write(
   const timeoutMs = doubled(settings.electionMs, Math.min(recipient.failureCount, 4));
   const checked = checkedWrite(replicas, messagesType, encodeMessageStep(batch), {
     timeoutMs,
-    _isUrgent: true,
+    _isUrgent: 'always',
   });
   return await retry(peers, checked, retryWhenMisrouted, async () => {
     if (!isRelayCurrent(api, relay)) return undefined;

@@ -341,7 +341,10 @@ async function forget(api: Api, relay: Relay): Promise<void> {
       });
       const messages = delivered.slice(0, end === -1 ? undefined : end);
       const data = encodeMessageStep({ kind: 'forget', messages, service: relay.service });
-      const write = checkedWrite(replicas, messagesType, data, { forward: false, _isUrgent: true });
+      const write = checkedWrite(replicas, messagesType, data, {
+        forward: false,
+        _isUrgent: 'always',
+      });
       await writeHere(replicas, partition, write, routedVersion(replicas, partition.id));
       delivered.splice(0, messages.length);
     } while (delivered.length >= messageLimits.countMax);
