@@ -11,6 +11,7 @@ import xz from 'xz-decompress';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { releases } from './upgrades/releases.ts';
 import { assertBuildsWhole } from './upgrades/stored-builds.ts';
+import { assertGapsWhole } from './upgrades/stored-gaps.ts';
 import { assertImagesWhole } from './upgrades/stored-images.ts';
 import { assertIndexesWhole } from './upgrades/stored-indexes.ts';
 import { assertLeasesWhole } from './upgrades/stored-leases.ts';
@@ -22,6 +23,7 @@ import { assertPostingsWhole } from './upgrades/stored-postings.ts';
 import { assertSalesWhole } from './upgrades/stored-sales.ts';
 import { assertFixedServersWhole, assertServersWhole } from './upgrades/stored-servers.ts';
 import { assertServicesWhole } from './upgrades/stored-services.ts';
+import { assertSessionsWhole } from './upgrades/stored-sessions.ts';
 import { assertStandbysWhole } from './upgrades/stored-standbys.ts';
 import { assertTimerOrderWhole } from './upgrades/stored-timer-order.ts';
 import { assertTimersWhole } from './upgrades/stored-timers.ts';
@@ -64,10 +66,15 @@ const checks: Readonly<Record<string, (t: TestContext, directory: string) => Pro
   '91011f5/log-rocksdb': assertManagedStoresWhole,
   '91011f5/log-segment': assertManagedStoresWhole,
   '91011f5/log-sqlite': assertManagedStoresWhole,
+  'f83039b/library-segment': assertGapsWhole,
+  'f83039b/library-sqlite': (t, directory) => assertGapsWhole(t, directory, { isEncrypted: true }),
+  'f83039b/log-rocksdb': assertSessionsWhole,
+  'f83039b/log-segment': assertSessionsWhole,
+  'f83039b/log-sqlite': assertSessionsWhole,
 };
 
 /** The archives that every run of the tests opens: one of the first release, one of the last. */
-const quickNames = ['98b10a7/segment', '91011f5/log-segment'];
+const quickNames = ['98b10a7/segment', 'f83039b/log-segment'];
 
 test('every release has an archive, every archive a check, and the last release a quick one', () => {
   assert.deepEqual(

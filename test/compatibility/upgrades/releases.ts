@@ -19,6 +19,7 @@ export const releases: ReadonlyMap<string, number> = new Map([
   ['12e7dc8', 11], // 0.8.0
   ['ead77db', 12], // 0.9.0
   ['91011f5', 13], // 0.10.0
+  ['f83039b', 13], // 0.11.0
 ]);
 
 const root = join(import.meta.dirname, '../../..');
