@@ -65,11 +65,6 @@ export function runStoppably<Result>(
   }
 }
 
-/** Whether an input may be accepted in spite of an issue in this part of Valibot. */
-function mayForgive(part: Part): boolean {
-  return 'fallback' in part || /^(union|variant|lazy|date|bigint)$/.test(String(part.type));
-}
-
 function partsOf(root: Part): Part[] {
   const parts = new Set([root]);
   for (const part of parts) {
@@ -141,9 +136,6 @@ function stepOfValibot(this: Part, check: Check, dataset: unknown, config: Conte
   if (!starting || starting.root !== this || runKey in config)
     return check.call(this, dataset, config);
   const { run } = starting;
-  const parts = partsOf(this);
-  // If any issue refuses the whole input, the first one is enough.
-  const endsAtIssue = parts.length < partsMax && !parts.some(mayForgive);
   const failure = Promise.withResolvers();
   // A list that is broken off drops the promises of its items, so they must never reject.
   run.fail = (error) => new Promise(() => failure.reject(error));
@@ -151,7 +143,7 @@ function stepOfValibot(this: Part, check: Check, dataset: unknown, config: Conte
     ...config,
     [runKey]: run,
     get abortEarly() {
-      return endsAtIssue || run.mustStop() || config.abortEarly;
+      return run.mustStop() || config.abortEarly;
     },
   });
   return this.async ? Promise.race([result, failure.promise]) : result;

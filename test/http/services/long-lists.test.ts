@@ -12,6 +12,7 @@ import { z as z3 } from 'zod/v3';
 import type { Schema } from '../../../src/base/operation-types.ts';
 import { seededRandom } from '../../../src/base/random.ts';
 import { packValue } from '../../../src/client/protocol/values.ts';
+import { authorizeJsonInput } from '../../../src/http/services/plain-input.ts';
 import {
   issuesMax,
   parsedWithinBudget,
@@ -180,6 +181,17 @@ for (const [name, input] of Object.entries(counting))
     const parsed = await parsedWithinBudget({ options: { input } } as never, list);
     assert.equal(parsed.value, 300);
   });
+
+test('all dates of a long list in plain JSON are converted, whichever type expects them', async () => {
+  const dates = Array.from({ length: wideValuesMin + 1 }, (_, at) => new Date(at));
+  for (const input of [v.array(v.date()), v.array(v.instance(Date))]) {
+    const parsed = await authorizeJsonInput(
+      () => dates.map((date) => date.toJSON()),
+      (given) => parsedWithinBudget({ options: { input } } as never, given),
+    );
+    assert.deepEqual(parsed.value, dates);
+  }
+});
 
 test('an input with too many issues of ArkType is refused as a whole', () => {
   const list = Array(Math.ceil(wideValuesMin) + issuesMax).fill('wrong');
