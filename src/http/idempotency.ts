@@ -16,6 +16,7 @@ import { type Operation, timeoutHeader } from '../client/protocol/batch.ts';
 import { parseInteger, type RouteContext } from '../net/index.ts';
 import type { HandleOptions, WriteOptions } from '../node/shared/api/calls.ts';
 import type { KommanderNode } from '../node/shared/api/node.ts';
+import { momentBefore } from '../node/shared/time/moments.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { type Caller, fullCaller } from './caller.ts';
 import { type RequestDates, sentMsOf } from './request-dates.ts';
@@ -119,16 +120,17 @@ export function idempotentWriteOptions(
   const isGenerated = idempotencyKey.startsWith(clientKeyPrefix);
   const delayMs = dates.admit(sentMs, isGenerated ? (ageMs ?? 0) : undefined);
   // A key may expire while its call is under way, so the node is told when the call began
-  // (`_beganMs`). A key that the application has chosen may have been used long ago, and have been
+  // (`_began`). A key that the application has chosen may have been used long ago, and have been
   // about to expire when the call began. For such a key, the time that the client has spent counts
   // too. A key that our client has generated is no older than its call, so the checks above show
   // that it is still remembered.
   const waitedMs = isGenerated ? 0 : (ageMs ?? 0) + delayMs;
-  const nowMs = (node.clock ?? systemClock).monotonicMs();
-  const _beganMs = nowMs - waitedMs;
+  const clock = node.clock ?? systemClock;
+  const nowMs = clock.monotonicMs();
+  const _began = momentBefore(clock, waitedMs);
   const _answerByMs =
     callerTimeoutMs && nowMs + Math.max(callerTimeoutMs - transitMs, callerTimeoutMs / 2);
-  return { idempotencyKey, timeoutMs: writeTimeoutMs, sequence, _beganMs, _answerByMs };
+  return { idempotencyKey, timeoutMs: writeTimeoutMs, sequence, _began, _answerByMs };
 }
 
 /**

@@ -9,8 +9,10 @@ import { idempotentWriteOptions } from '../../src/http/idempotency.ts';
 import { command, defineMachine, type NodeOptions, query } from '../../src/index.ts';
 import { drawKeyForRetries } from '../../src/node/api/services/calls/drawn-keys.ts';
 import type { MachineKeys } from '../../src/node/api/services/calls/machine-keys.ts';
+import { waitedMsOf, withStartTime } from '../../src/recipes/calls/context.ts';
 import { openRecipes, type Queue, recipeMachine } from '../../src/recipes/index.ts';
 import type { Schema } from '../../src/services/commands/schema.ts';
+import { virtualClock } from '../../src/testing/virtual-clock.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { codeOf, type NodeCluster, nodeCluster } from '../support/node-cluster.ts';
 import { testCluster } from '../support/seeded-cluster.ts';
@@ -94,6 +96,47 @@ test('a repetition whose key is forgotten while its schema runs does not pay aga
   assert.equal(await cluster.drive(cluster.at('a').payLater(1, { idempotencyKey: 'next' })), 101);
 });
 
+/** The monotonic clock of the node stands still, while the others forget the key. */
+async function suspend(cluster: NodeCluster, nodeId: string): Promise<void> {
+  await cluster.run(10);
+  const { clock } = cluster.seat(nodeId);
+  clock?.pause({ isSuspended: true });
+  await cluster.run(3 * sessionMs);
+  cluster.network.heal();
+  clock?.resume();
+}
+
+for (const [what, isWarm] of [
+  ['waits for a leader', true],
+  ['asks for the version', false],
+] as const)
+  test(`a repetition whose host is suspended while it ${what} does not pay again (slow)`, async () => {
+    await using cluster = await tills({ sessionMs: 2 * sessionMs });
+    if (isWarm) await cluster.drive(cluster.at('b').pay(0));
+    await cluster.drive(cluster.at('a').pay(100, payment));
+    cluster.isolate(['b']);
+    const repetition = cluster.at('b').pay(100, payment).catch(codeOf);
+    await suspend(cluster, 'b');
+    assert.equal(await cluster.drive(repetition), 'SESSION_EXPIRED');
+    assert.equal(await cluster.drive(cluster.at('a').total()), 100);
+    assert.equal(await cluster.drive(cluster.at('b').pay(1, { idempotencyKey: 'next' })), 101);
+  });
+
+test('a call whose host is suspended takes effect if no key was forgotten meanwhile (slow)', async () => {
+  await using cluster = await tills({ sessionMs: 4 * sessionMs });
+  cluster.isolate(['b']);
+  const first = cluster.at('b').pay(100, payment);
+  await suspend(cluster, 'b');
+  assert.equal(await cluster.drive(first), 100);
+});
+
+test('the wait of a call of the recipes includes a suspension of its host', () => {
+  const clock = virtualClock();
+  const options = withStartTime(clock, payment);
+  clock.jumpWall(7_000);
+  assert.equal(waitedMsOf(clock, options), 7_000);
+});
+
 for (const [what, call] of Object.entries<(queue: Queue<string>) => Promise<unknown>>({
   'a delayed push': (queue) => queue.push('mail', { idempotencyKey: 'mail-17', delayMs: 60_000 }),
   'a plain push': (queue) => queue.push('mail', { idempotencyKey: 'mail-17' }),
@@ -122,7 +165,7 @@ test('a request counts the wait of its client only if the application has given 
       { idempotencyKey, ageMs: 4_000 },
       { node: { clock }, sessionMs: 20_000, dates: { admit: () => 500 } },
       { timeoutMs: undefined, sentMs: 0 },
-    )._beganMs;
+    )._began?.monotonicMs;
   assert.deepEqual([beganMs('order-17'), beganMs(`${clientKeyPrefix}drawn`)], [4_500, 9_000]);
 });
 

@@ -22,6 +22,7 @@ import {
 } from '../calls/context.ts';
 import { isFollowUp } from '../calls/follow-ups.ts';
 import { falseIfQueryUnknown } from '../calls/version-check.ts';
+import { momentOf } from '../leases/moments.ts';
 import { jsonTextOf, type OperationCall, type Version } from '../operation.ts';
 import type { State } from '../state.ts';
 import { idle, type Queries, versionOf } from './machine.ts';
@@ -58,7 +59,9 @@ export function linkOf(
    */
   function withBeganMs(options: RecipeWriteOptions | undefined): RecipeWriteOptions | undefined {
     if (options?.idempotencyKey === undefined) return options;
-    const began = { _beganMs: (node.clock ?? clock).monotonicMs() - waitedMsOf(clock, options) };
+    const { monotonicMs, wallMs } = momentOf(node.clock ?? clock);
+    const waitedMs = waitedMsOf(clock, options);
+    const began = { _began: { monotonicMs: monotonicMs - waitedMs, wallMs: wallMs - waitedMs } };
     return { ...began, ...options };
   }
 

@@ -41,6 +41,7 @@ import { factoryOf, nameOfMachine } from '../../node/shared/machine-options.ts';
 import type { NodeSettings } from '../../node/shared/options.ts';
 import type { Telemetry } from '../../node/shared/state/telemetry.ts';
 import type { Metering } from '../../node/shared/telemetry/operations.ts';
+import { momentOf } from '../../node/shared/time/moments.ts';
 import { aborted } from '../../node/shared/wait.ts';
 import type { Clock, Timestamp } from '../../ports/clock.ts';
 import type { PartitionId } from '../../ports/wal.ts';
@@ -262,7 +263,7 @@ function write<Name extends keyof WritingMethods>(
 function withStartTime(clock: Clock, argument: unknown): unknown {
   const options = argument as HandleOptions | undefined;
   if (options?.idempotencyKey === undefined) return argument;
-  return { _beganMs: clock.monotonicMs(), ...options, signal: options.signal };
+  return { ...options, _began: options._began ?? momentOf(clock), signal: options.signal };
 }
 
 function routeAt(parts: ProxyParts, hash: number): Route {

@@ -7,10 +7,11 @@ import { KommanderError } from '../../../../base/errors.ts';
 import { timerMsMax } from '../../../../base/option-table.ts';
 import { onRejection } from '../../../../base/thenables.ts';
 import type { Clock } from '../../../../ports/clock.ts';
-import type { HandleOptions, WaitOptions, WorkOptions } from '../../../shared/index.ts';
+import type { ClockReading, HandleOptions, WaitOptions, WorkOptions } from '../../../shared/index.ts';
 import {
   badArgument,
   checkedOptions,
+  momentOf,
   noOptions,
   retryingMsOf,
   waited,
@@ -28,7 +29,7 @@ export class CallTime<Options extends WaitOptions | undefined> {
   readonly #options: Options;
   /** Undefined if each step of the call has a default of its own. */
   readonly #timeoutMs: number | undefined;
-  readonly #beganMs: number;
+  readonly #began: ClockReading;
 
   /** @throws INVALID_ARGUMENT */
   constructor(timing: Timing, options: Options) {
@@ -39,7 +40,7 @@ export class CallTime<Options extends WaitOptions | undefined> {
     this.#timing = timing;
     this.#options = options;
     this.#timeoutMs = timeoutMs ?? (isRetried ? retryingMsOf(timing.attemptMs) : undefined);
-    this.#beganMs = timing.clock.monotonicMs();
+    this.#began = momentOf(timing.clock);
   }
 
   /** 0 or less once the timeout has run out; Infinity without one. */
@@ -48,15 +49,15 @@ export class CallTime<Options extends WaitOptions | undefined> {
   }
 
   get #spentMs(): number {
-    return this.#timing.clock.monotonicMs() - this.#beganMs;
+    return this.#timing.clock.monotonicMs() - this.#began.monotonicMs;
   }
 
   /** The options for the next step of the call. */
   remainingOptions(): Options {
     if (this.#timeoutMs === undefined || this.#spentMs < 1) return this.#options;
-    const { idempotencyKey, _beganMs = this.#beganMs }: HandleOptions = this.#options ?? {};
+    const { idempotencyKey, _began = this.#began }: HandleOptions = this.#options ?? {};
     const rest = { ...this.#options, timeoutMs: Math.max(1, this.restMs) };
-    return idempotencyKey === undefined ? rest : { ...rest, _beganMs };
+    return idempotencyKey === undefined ? rest : { ...rest, _began };
   }
 
   /**

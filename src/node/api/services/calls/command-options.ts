@@ -27,7 +27,7 @@ export function withRetry(options: CallOptions): CallOptions {
 }
 
 export function writeOptionsOf(call: Call, inputs: Inputs, options: HandleOptions): HandleOptions {
-  const { timeoutMs, signal, retry = true, idempotencyKey, sequence, _beganMs } = options;
+  const { timeoutMs, signal, retry = true, idempotencyKey, sequence, _began } = options;
   const writeOptions = {
     timeoutMs,
     signal,
@@ -36,7 +36,7 @@ export function writeOptionsOf(call: Call, inputs: Inputs, options: HandleOption
     sequence,
     ifRangeVersion: inputs.ifRangeVersion,
     _fingerprint: idempotencyKey === undefined ? undefined : fingerprintOf(call, inputs),
-    _beganMs,
+    _began,
     _isUrgent: options._isUrgent,
     _answerByMs: options._answerByMs,
     _feature: call.caller === undefined ? undefined : 'callers',
