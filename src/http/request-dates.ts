@@ -4,6 +4,7 @@
 // wrong, the node at least notices its own pauses. The argument for the limits is in
 // docs/internals/sessions-and-feeds.md.
 
+import { must } from '../base/assert.ts';
 import { KommanderError } from '../base/errors.ts';
 import { sentHeader, timeHeader } from '../client/protocol/request-dates.ts';
 import { type HttpAnswer, parseInteger, type RouteContext } from '../net/index.ts';
@@ -94,8 +95,7 @@ export class RequestDates {
   }
 
   #timeMs(): number {
-    const { node, clock } = this.#options;
-    return Math.floor(node._timeMs?.() ?? clock.wallMs());
+    return Math.floor(must(this.#options.node._timeMs, 'every node of the library has a time')());
   }
 
   #noteRunning(): void {

@@ -7,7 +7,7 @@ import { openHttpApi } from '../../src/http/api.ts';
 import type { Attached } from '../../src/http/group.ts';
 import { newMemoryWatch } from '../../src/node/replica/state/memory.ts';
 import type { CommitResult, ReadResult } from '../../src/node/shared/api/calls.ts';
-import type { KommanderNode, NodeStatus, PartitionStatus } from '../../src/node/shared/api/node.ts';
+import type { KommanderNode, NodeStatus, OwnNode, PartitionStatus } from '../../src/node/shared/api/node.ts';
 import type { Route } from '../../src/node/shared/api/routing.ts';
 import type { ProposalInput } from '../../src/ports/state-machine.ts';
 import type { PartitionId } from '../../src/ports/wal.ts';
@@ -139,8 +139,9 @@ export function fakeService(partitionCount = 2): FakeService {
   }
 
   const mapListeners: (() => void)[] = [];
-  const node: KommanderNode = {
+  const node: OwnNode = {
     nodeId: 'a',
+    _timeMs: Date.now,
     replicate: replicate as KommanderNode['replicate'],
     commit: needsRealNode,
     rollback: needsRealNode,

@@ -87,6 +87,7 @@ export function nodeProxy(parts: ProxyParts): KommanderNode {
     _countLeaderTask: (...given) => thread.call('_countLeaderTask', given),
     _cancelTimers: (...given) => thread.call('_cancelTimers', given),
     _migrateFirst: (...given) => thread.call('_migrateFirst', given),
+    _timeMs: () => settings.clock.monotonicMs() + Number(Atomics.load(thread.timeOffsetMs, 0)),
     _life: lifecycle,
     _lacksQuorum: (id) => view.lacksQuorum(id),
     // oxlint-disable-next-line typescript/no-deprecated -- This implements it.

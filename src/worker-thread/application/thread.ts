@@ -38,6 +38,8 @@ export class Thread {
   readonly channel: ChannelToThread;
   /** A flag in shared memory, which the node's thread sets when a leader may have changed. */
   readonly leaderNews: Int32Array = sharedCounters(1);
+  /** @see ThreadStart.timeOffsetMs */
+  readonly timeOffsetMs: BigInt64Array = new BigInt64Array(new SharedArrayBuffer(8));
   /** Resolves if the thread ends by itself. */
   readonly failure: Promise<KommanderError>;
   /** NODE_CLOSED or THREAD_FAILED. */
@@ -60,6 +62,7 @@ export class Thread {
       const workerData: ThreadStart = {
         end,
         leaderNews: this.leaderNews,
+        timeOffsetMs: this.timeOffsetMs,
         options: sentOptions(this.channel, given),
       };
       this.#worker = new Worker(program, {

@@ -33,7 +33,7 @@ import type {
 } from '../protocol.ts';
 import { callHandlers } from './calls.ts';
 import { StandIns } from './machines.ts';
-import { newsHandlers } from './news.ts';
+import { newsHandlers, shareTime } from './news.ts';
 import { Notices } from './notices.ts';
 import { type TransportHandlers, transportHandlers } from './transport.ts';
 import { watchApplication } from './watchdog.ts';
@@ -50,7 +50,7 @@ type Early =
   | 'incident'
   | 'storeTrouble';
 
-const { end, leaderNews, options } = workerData as ThreadStart;
+const { end, leaderNews, timeOffsetMs, options } = workerData as ThreadStart;
 // The channel sends its messages in batches. A batch leaves after the promises of this turn, but
 // before the log store may block the thread in an fsync.
 const channel: ChannelToApplication = new Channel(
@@ -125,6 +125,7 @@ async function open(): Promise<Picture> {
     notices.listen(layers, name, false);
     notices.listen(layers, name, true);
   }
+  shareTime(layers, timeOffsetMs);
   // Hands the leaderships over if the application's thread stays blocked.
   void watchApplication(channel, layers);
   return pictureOf(layers, node);

@@ -1,5 +1,6 @@
 // Tells the application when its copies of the partition map and of the leaders are out of date.
-// The application fetches new copies when it needs them, so nothing piles up while it is busy.
+// The application fetches new copies when it needs them, so nothing piles up while it is busy. It
+// reads the node's time from shared memory, so that no request has to wait for this thread.
 
 import type { Layers } from '../../node/layers.ts';
 import { leaderNode } from '../../node/replica/replicas.ts';
@@ -54,4 +55,12 @@ export function newsHandlers(
       });
     },
   };
+}
+
+/** Renews `offsetMs` (`ThreadStart.timeOffsetMs`) now and at every tick, until the thread ends. */
+export function shareTime(layers: Layers, offsetMs: BigInt64Array): void {
+  const { clock, tickMs } = layers.settings;
+  const timeMs = layers.time.steadyClock.wallMs();
+  Atomics.store(offsetMs, 0, BigInt(Math.floor(timeMs - clock.monotonicMs())));
+  clock.setTimer(tickMs, () => shareTime(layers, offsetMs));
 }

@@ -574,7 +574,7 @@ export interface OwnNode extends KommanderNode {
     order: { readonly machine: string; readonly request: MigrationRequest },
     options?: WaitOptions,
   ) => Promise<MigrationProgress>;
-  /** The time of day on which the members agree. Absent for a node in a worker thread. */
+  /** The time of day on which the members agree. */
   readonly _timeMs?: () => number;
   /** Lets subscriptions and other long-running work end when the node closes. */
   readonly _life?: Life;
