@@ -19,7 +19,7 @@ import type { KommanderNode } from '../node/shared/api/node.ts';
 import { momentBefore } from '../node/shared/time/moments.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { type Caller, fullCaller } from './caller.ts';
-import { type RequestDates, sentMsOf } from './request-dates.ts';
+import { type RequestDates, type RequestTimes, sentMsOf } from './request-dates.ts';
 
 /**
  * Milliseconds for which the node tries a write, the same as without an idempotency key. After
@@ -51,12 +51,12 @@ export interface SessionSettings {
   readonly dates: Pick<RequestDates, 'admit'>;
 }
 
-/** What the headers of a request say about the times of one operation. */
-export interface CallerTiming {
+type TimedRequest = Pick<RouteContext, 'headers' | 'arrivedMs'>;
+
+/** The times of one operation of a request. */
+export interface CallerTiming extends RequestTimes {
   /** How long the caller waits. */
   readonly timeoutMs: number | undefined;
-  /** When the request was sent, in milliseconds since 1970. */
-  readonly sentMs: number | undefined;
 }
 
 /**
@@ -67,10 +67,11 @@ export interface CallerTiming {
  * @throws SESSION_EXPIRED  the first attempt is so old that it may be forgotten
  */
 export function parseIdempotency(
-  headers: RouteContext['headers'],
+  request: TimedRequest,
   age: string | undefined,
   served: SessionSettings,
 ): WriteOptions {
+  const { headers } = request;
   const keyHeader = headers['idempotency-key']?.toString();
   const name = 'idempotency-sequence';
   const sequence = parseInteger(name, headers[name]?.toString(), wholeNumbers);
@@ -84,13 +85,13 @@ export function parseIdempotency(
   return idempotentWriteOptions(
     { idempotencyKey: keyIn(keyHeader), sequence, ageMs },
     served,
-    callerTiming(headers),
+    callerTiming(request),
   );
 }
 
 /** For a request with one operation. @throws INVALID_ARGUMENT */
-export function callerTiming(headers: RouteContext['headers']): CallerTiming {
-  return { timeoutMs: callerTimeoutsMs(headers)[0], sentMs: sentMsOf(headers) };
+export function callerTiming({ headers, arrivedMs }: TimedRequest): CallerTiming {
+  return { timeoutMs: callerTimeoutsMs(headers)[0], sentMs: sentMsOf(headers), arrivedMs };
 }
 
 /** How long the caller waits for each operation. It is a hint, so what is invalid is ignored. */
@@ -108,7 +109,7 @@ export function callerTimeoutsMs(headers: RouteContext['headers']): (number | un
 export function idempotentWriteOptions(
   { idempotencyKey, sequence = 0, ageMs }: Pick<Operation, 'idempotencyKey' | 'sequence' | 'ageMs'>,
   { node, sessionMs, dates }: SessionSettings,
-  { timeoutMs: callerTimeoutMs, sentMs }: CallerTiming,
+  timing: CallerTiming,
 ): HandleOptions {
   if (idempotencyKey === undefined) return {};
   if (ageMs !== undefined && ageMs > sessionMs / 2) {
@@ -118,16 +119,17 @@ export function idempotentWriteOptions(
     );
   }
   const isGenerated = idempotencyKey.startsWith(clientKeyPrefix);
-  const delayMs = dates.admit(sentMs, isGenerated ? (ageMs ?? 0) : undefined);
+  const delayMs = dates.admit(timing, isGenerated ? (ageMs ?? 0) : undefined);
   // A key may expire while its call is under way, so the node is told when the call began
   // (`_began`). A key that the application has chosen may have been used long ago, and have been
   // about to expire when the call began. For such a key, the time that the client has spent counts
-  // too. A key that our client has generated is no older than its call, so the checks above show
-  // that it is still remembered.
-  const waitedMs = isGenerated ? 0 : (ageMs ?? 0) + delayMs;
+  // too. A key that our client has generated is no older than its call, so `admit` has allowed for
+  // that time.
+  const waitedMs = (isGenerated ? 0 : (ageMs ?? 0)) + delayMs;
   const clock = node.clock ?? systemClock;
   const nowMs = clock.monotonicMs();
   const _began = momentBefore(clock, waitedMs);
+  const { timeoutMs: callerTimeoutMs } = timing;
   const _answerByMs =
     callerTimeoutMs && nowMs + Math.max(callerTimeoutMs - transitMs, callerTimeoutMs / 2);
   return { idempotencyKey, timeoutMs: writeTimeoutMs, sequence, _began, _answerByMs };

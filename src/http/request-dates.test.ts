@@ -13,11 +13,14 @@ function openDates() {
   const clock = busyLoop(time, () => {});
   const node = { _timeMs: () => timeMs };
   const closing = new AbortController().signal;
-  return { time, clock, dates: new RequestDates({ node, clock, sessionMs: 20_000, closing }) };
+  const dates = new RequestDates({ node, clock, sessionMs: 20_000, closing });
+  const admit = (sentMs?: number, keyAgeMs?: number, transferMs = 0): number =>
+    dates.admit({ sentMs, arrivedMs: clock.monotonicMs() - transferMs }, keyAgeMs);
+  return { time, clock, dates, admit };
 }
 
 test('a request is admitted only while its key is certainly remembered', () => {
-  const { dates } = openDates();
+  const { admit } = openDates();
   const refusal = {
     code: 'SESSION_EXPIRED',
     details: { reason: 'its date is not current', timeMs },
@@ -27,16 +30,33 @@ test('a request is admitted only while its key is certainly remembered', () => {
     [0, 15_000],
     [10_000, 5_000],
   ] as const) {
-    assert.equal(dates.admit(timeMs - limitMs + 1, keyAgeMs), limitMs - 1);
-    assert.throws(() => dates.admit(timeMs - limitMs, keyAgeMs), refusal);
-    assert.equal(dates.admit(timeMs + 5_000, keyAgeMs), 0);
-    assert.throws(() => dates.admit(timeMs + 5_001, keyAgeMs), refusal);
+    assert.equal(admit(timeMs - limitMs + 1, keyAgeMs), keyAgeMs === undefined ? limitMs - 1 : 0);
+    assert.throws(() => admit(timeMs - limitMs, keyAgeMs), refusal);
+    assert.equal(admit(timeMs + 5_000, keyAgeMs), 0);
+    assert.throws(() => admit(timeMs + 5_001, keyAgeMs), refusal);
   }
 });
 
+test('a date is judged as of the arrival of the head, and the transfer counts as a wait', () => {
+  const { admit } = openDates();
+  assert.equal(admit(timeMs - 64_999, undefined, 60_000), 64_999);
+  assert.throws(() => admit(timeMs - 65_000, undefined, 60_000), { code: 'SESSION_EXPIRED' });
+  assert.equal(
+    admit(timeMs - 2_000, undefined, 6_000),
+    6_000,
+    'a date that is ahead hides nothing',
+  );
+  assert.equal(admit(undefined, undefined, 6_000), 0);
+});
+
+test('a transfer counts against a generated key only once that key may be due', () => {
+  const { admit } = openDates();
+  assert.equal(admit(timeMs - 14_000, 0, 14_000), 0);
+  assert.equal(admit(timeMs - 14_000, 8_000, 14_000), 7_000);
+});
+
 test('requests without a date are refused only just after a long pause', async () => {
-  const { dates, time, clock } = openDates();
-  const admit = () => dates.admit(undefined, undefined);
+  const { admit, time, clock } = openDates();
   await time.run(100_000);
   assert.equal(admit(), 0, 'an idle node has not paused');
   clock.spend(15_000);
@@ -47,6 +67,7 @@ test('requests without a date are refused only just after a long pause', async (
   assert.throws(admit, { code: 'SERVER_STARTING' });
   clock.spend(1);
   assert.equal(admit(), 0);
+  assert.throws(() => admit(undefined, undefined, 1), { code: 'SERVER_STARTING' }, 'a slow body');
 });
 
 test('an answer has the time of the node only if the date was wrong', async () => {

@@ -24,6 +24,14 @@ export function sentMsOf(headers: RouteContext['headers']): number | undefined {
   return parseInteger(sentHeader, text, { min: 0, max: Number.MAX_SAFE_INTEGER });
 }
 
+/** When a request was sent, and when it began to arrive. */
+export interface RequestTimes {
+  /** Milliseconds since 1970. */
+  readonly sentMs: number | undefined;
+  /** @see RouteContext.arrivedMs */
+  readonly arrivedMs: number;
+}
+
 interface RequestDatesOptions {
   readonly node: Pick<OwnNode, '_timeMs'>;
   readonly clock: Clock;
@@ -54,15 +62,16 @@ export class RequestDates {
   }
 
   /**
-   * Admits a write that has an idempotency key.
+   * Admits a write that has an idempotency key, if the head of its request has arrived in time. The
+   * time since then is left to the write's stamp, which shows whether its key may be forgotten.
    *
    * @param keyAgeMs how long before the request its key was first sent; undefined if not known
-   * @returns the milliseconds since the request was sent; 0 if it has no date
+   * @returns the milliseconds in which the key may have been due to expire; 0 without a date
    * @throws SESSION_EXPIRED, SERVER_STARTING
    */
-  admit(sentMs: number | undefined, keyAgeMs: number | undefined): number {
+  admit({ sentMs, arrivedMs }: RequestTimes, keyAgeMs: number | undefined): number {
     this.#noteRunning();
-    if (this.#runningAtMs - this.#wokenAtMs < wakingMs) {
+    if (arrivedMs - this.#wokenAtMs < wakingMs) {
       const message =
         'the node was paused for so long that the idempotency key of this request may be forgotten; the request had no effect, try again';
       throw new KommanderError(message, { code: 'SERVER_STARTING' });
@@ -72,8 +81,13 @@ export class RequestDates {
     const timeMs = this.#timeMs();
     const delayMs = timeMs - sentMs;
     const delayMsMax = keyAgeMs === undefined ? quarterMs : 3 * quarterMs - keyAgeMs;
+    const transferMs = this.#runningAtMs - arrivedMs;
     // A date in the future is refused too, because a late copy of that request would look new.
-    if (delayMs >= -quarterMs && delayMs < delayMsMax) return Math.max(0, delayMs);
+    if (delayMs >= -quarterMs && delayMs - transferMs < delayMsMax) {
+      // A key whose age is known cannot have been due before `delayMsMax` had passed.
+      const harmlessMs = keyAgeMs === undefined ? 0 : delayMsMax;
+      return Math.max(0, Math.max(delayMs, transferMs) - harmlessMs);
+    }
     throw new KommanderError(
       `the request is dated ${Math.abs(delayMs)} ms ${delayMs < 0 ? 'after' : 'before'} the node's time, and was not run. If it was sent just now, send it again with a date that follows details.timeMs; otherwise read the state to find out whether another copy took effect`,
       { code: 'SESSION_EXPIRED', details: { reason: 'its date is not current', timeMs } },

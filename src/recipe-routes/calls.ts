@@ -77,7 +77,7 @@ export async function callAlone(service: RecipeService, context: HttpContext): P
   if (!isRecipeCall(given))
     throw invalidArgument('body', 'the body must be the JSON of an operation "recipe"');
   checkNumbers(body);
-  const timing = callerTiming(context.headers);
+  const timing = callerTiming(context);
   const outcome = await runCall(service, context, ageMs ? { ...given, ageMs } : given, timing);
   const headers = { 'kommander-node': service.node.nodeId };
   return { status: 200, headers, body: `${escapeControlCharacters(JSON.stringify(outcome))}\n` };

@@ -46,13 +46,13 @@ function routeOf(access: 'read' | 'write', names: readonly string[], action: Act
   return {
     openTo: 'key-holders',
     async answer(service, context) {
-      const { caller, headers } = context;
+      const { caller } = context;
       const name = percentDecoded(context.captured) ?? '';
       if (name === '' || name.length > nameCharsMax)
         throw invalidArgument('name', `the name must be 1 to ${nameCharsMax} characters`);
       caller.check(access, { key: name });
       const parameters = parseQuery(context.query, names);
-      const given = parseIdempotency(headers, parameters['idempotency-age-ms'], service);
+      const given = parseIdempotency(context, parameters['idempotency-age-ms'], service);
       const once = scopedOptions(caller, name, given);
       const read = parseConsistency(parameters, 'linearizable');
       const recipes = service.recipes.context();

@@ -263,10 +263,13 @@ export const serverDecoders: readonly Decoder[] = [
       const [key, sequence, age, accept, sent] = textOf(bytes).split('\n');
       parseIdempotency(
         {
-          'idempotency-key': key,
-          'idempotency-sequence': sequence,
-          accept,
-          'kommander-sent-ms': sent,
+          arrivedMs: 0,
+          headers: {
+            'idempotency-key': key,
+            'idempotency-sequence': sequence,
+            accept,
+            'kommander-sent-ms': sent,
+          },
         },
         age,
         {

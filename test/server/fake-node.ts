@@ -7,7 +7,12 @@ import { openHttpApi } from '../../src/http/api.ts';
 import type { Attached } from '../../src/http/group.ts';
 import { newMemoryWatch } from '../../src/node/replica/state/memory.ts';
 import type { CommitResult, ReadResult } from '../../src/node/shared/api/calls.ts';
-import type { KommanderNode, NodeStatus, OwnNode, PartitionStatus } from '../../src/node/shared/api/node.ts';
+import type {
+  KommanderNode,
+  NodeStatus,
+  OwnNode,
+  PartitionStatus,
+} from '../../src/node/shared/api/node.ts';
 import type { Route } from '../../src/node/shared/api/routing.ts';
 import type { ProposalInput } from '../../src/ports/state-machine.ts';
 import type { PartitionId } from '../../src/ports/wal.ts';

@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import { clientKeyPrefix } from '../../src/base/client-keys.ts';
 import { hashEnd } from '../../src/cluster/hash-ranges.ts';
 import { idempotentWriteOptions } from '../../src/http/idempotency.ts';
+import { RequestDates } from '../../src/http/request-dates.ts';
 import { command, defineMachine, type NodeOptions, query } from '../../src/index.ts';
 import { drawKeyForRetries } from '../../src/node/api/services/calls/drawn-keys.ts';
 import type { MachineKeys } from '../../src/node/api/services/calls/machine-keys.ts';
@@ -158,15 +159,39 @@ for (const [what, call] of Object.entries<(queue: Queue<string>) => Promise<unkn
   });
 }
 
-test('a request counts the wait of its client only if the application has given the key', () => {
+test('a slow upload takes effect unless its key may have been forgotten meanwhile (slow)', async (t) => {
+  const settings = { sessionMs: 4_000 };
+  await using cluster = await tills(settings);
+  const [node, clock] = [cluster.node('a'), cluster.time];
+  const dates = new RequestDates({ ...settings, node, clock, closing: t.signal });
+  async function upload(idempotencyKey: string): Promise<unknown> {
+    const timing = { timeoutMs: undefined, sentMs: clock.wallMs(), arrivedMs: clock.monotonicMs() };
+    await cluster.run(2_500);
+    const options = idempotentWriteOptions(
+      { idempotencyKey },
+      { ...settings, node, dates },
+      timing,
+    );
+    return await cluster.drive(cluster.at('a').pay(100, options).catch(codeOf));
+  }
+  assert.equal(await upload('scan-17'), 100);
+  assert.equal(await upload('scan-17'), 100);
+  assert.equal(await upload(`${clientKeyPrefix}drawn`), 200, 'this key is younger than its call');
+  assert.equal(await cluster.drive(cluster.at('a').pay(100, payment)), 300);
+  await cluster.run(1_000);
+  assert.equal(await upload(`${clientKeyPrefix}next`), 400);
+  assert.equal(await upload(payment.idempotencyKey), 'SESSION_EXPIRED');
+});
+
+test('a request counts the age of its key only if the application has given the key', () => {
   const clock = { ...systemClock, monotonicMs: () => 9_000 };
   const beganMs = (idempotencyKey: string) =>
     idempotentWriteOptions(
       { idempotencyKey, ageMs: 4_000 },
       { node: { clock }, sessionMs: 20_000, dates: { admit: () => 500 } },
-      { timeoutMs: undefined, sentMs: 0 },
+      { timeoutMs: undefined, sentMs: 0, arrivedMs: 0 },
     )._began?.monotonicMs;
-  assert.deepEqual([beganMs('order-17'), beganMs(`${clientKeyPrefix}drawn`)], [4_500, 9_000]);
+  assert.deepEqual([beganMs('order-17'), beganMs(`${clientKeyPrefix}drawn`)], [4_500, 8_500]);
 });
 
 test('the first command with a key outlasts an outage as any other does, and no longer (slow)', async () => {

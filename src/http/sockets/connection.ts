@@ -74,13 +74,22 @@ export class SocketConnection {
   #pingedMs = systemClock.monotonicMs();
   /** When the last answer has ended. */
   #usedMs = this.#pingedMs;
+  /** When the first bytes after the last whole message, ping or pong arrived. */
+  #receivingSinceMs: number | undefined;
 
   /** @param socket the one beneath `webSocket`; `webSocket` writes to it without its own queue */
   constructor(webSocket: WebSocket, socket: Socket, options: SocketConnectionOptions) {
     this.#webSocket = webSocket;
     this.#socket = socket;
     this.#options = options;
+    socket.prependListener('data', () => {
+      this.#receivingSinceMs ??= systemClock.monotonicMs();
+    });
     webSocket.on('message', (data) => this.#receive(data as Buffer));
+    for (const name of ['message', 'ping', 'pong'])
+      webSocket.on(name, () => {
+        this.#receivingSinceMs = undefined;
+      });
     webSocket.on('ping', () => this.#checkUnsent());
     webSocket.on('pong', () => {
       this.#unansweredCount = 0;
@@ -190,12 +199,14 @@ export class SocketConnection {
     this.#startedCount += 1;
     this.#openRequests.set(id, request);
     if (this.#openRequests.size === 1) options.onIdle(false);
+    const nowMs = systemClock.monotonicMs();
     void options.take({
       method,
       url,
       headers: Object.assign(requestHeaders, options.headers),
       socket: this.#socket,
       body,
+      transferMs: nowMs - (this.#receivingSinceMs ?? nowMs),
       clientGone: request.clientGone,
       send: (answer) => this.#answer(request, method === 'HEAD' ? headOf(answer) : answer),
     });

@@ -65,6 +65,8 @@ export interface RouteContext<Caller = unknown> {
   readonly further: readonly string[];
   readonly query: URLSearchParams | undefined;
   readonly headers: HttpRequest['headers'];
+  /** When the head of the request arrived, on the server's monotonic clock. */
+  readonly arrivedMs: number;
   /** Of the client, or of its proxy. */
   readonly address: () => string;
   /** @throws BODY_TOO_LARGE, QUEUE_FULL or ABORTED */
@@ -89,6 +91,8 @@ type ClientGone = Pick<AbortController, 'signal'>;
 /** A request that has no connection of its own: one on a WebSocket, or a standard `Request`. */
 export interface CarriedRequest extends RequestHead {
   readonly body: Uint8Array | ReadableStream<Uint8Array>;
+  /** Milliseconds since its first bytes arrived, if it was read whole before it came here. */
+  readonly transferMs?: number;
   /** Its signal fires when the client is gone, or has given the request up. */
   readonly clientGone: ClientGone;
   /** Called once. @throws what a stream throws before it has ended */
@@ -263,11 +267,12 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
   }
 
   async #answerOf(
-    request: RequestHead,
+    request: RequestHead & Pick<CarriedRequest, 'transferMs'>,
     readBody: ReadBody,
     clientGone: ClientGone,
   ): Promise<HttpAnswer> {
-    const { router, authorize, answer, limits } = this.#options;
+    const { router, authorize, answer, limits, clock } = this.#options;
+    const arrivedMs = clock.monotonicMs() - (request.transferMs ?? 0);
     const caller = await authorize(request, readBody);
     const { path, query } = parseTarget(request.url);
     const { method = '', headers } = request;
@@ -279,6 +284,7 @@ export class RouteServer<Route extends BoundedRoute, Caller = void> {
       further,
       query,
       headers,
+      arrivedMs,
       address: () => request.socket.remoteAddress ?? '',
       readBody,
       parts: this.#parts,

@@ -61,7 +61,7 @@ export async function callOperation(served: Served, context: HttpContext): Promi
   const method = { ...found, parse: parsedWithinBudget };
   const given = parseJsonInput(utf8Bytes(input));
   if (queries.has(name)) return answerOf({ result: await countedQuery(method, given, { signal }) });
-  const idempotency = idempotentWriteOptions(request, served, callerTiming(context.headers));
+  const idempotency = idempotentWriteOptions(request, served, callerTiming(context));
   const json = await commandCaller(method)(given, idempotency).then(
     (result): CallJson => ({ result }),
     (error: unknown): CallJson => {

@@ -15,9 +15,9 @@ import { commitTransaction } from './transaction-routing.ts';
 
 export async function runTransaction(store: ServedKeys, context: HttpContext): Promise<HttpAnswer> {
   const { node } = store;
-  const { caller, headers, signal } = context;
+  const { caller, signal } = context;
   const query = parseQuery(context.query, ['idempotency-age-ms']);
-  const idempotency = parseIdempotency(headers, query['idempotency-age-ms'], store);
+  const idempotency = parseIdempotency(context, query['idempotency-age-ms'], store);
   const transaction = parseTransaction(jsonOf(await context.readBody(transactionBytesMax)));
   const keys = keysOf(transaction);
   const writes = [...transaction.success, ...transaction.failure].filter(

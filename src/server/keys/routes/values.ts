@@ -45,7 +45,7 @@ function parseWrite(
 ): Pick<PutCommand, 'key' | 'ifIndex' | 'lifetime'> & { readonly settings: WriteSettings } {
   const { key, parameters } = parseKeyed(context, names);
   context.caller.check('write', { key });
-  const idempotency = parseIdempotency(context.headers, parameters['idempotency-age-ms'], store);
+  const idempotency = parseIdempotency(context, parameters['idempotency-age-ms'], store);
   const options = {
     forward: parseForward(parameters.forward),
     signal: context.signal,

@@ -7,7 +7,12 @@ import { KommanderError } from '../../../../base/errors.ts';
 import { timerMsMax } from '../../../../base/option-table.ts';
 import { onRejection } from '../../../../base/thenables.ts';
 import type { Clock } from '../../../../ports/clock.ts';
-import type { ClockReading, HandleOptions, WaitOptions, WorkOptions } from '../../../shared/index.ts';
+import type {
+  ClockReading,
+  HandleOptions,
+  WaitOptions,
+  WorkOptions,
+} from '../../../shared/index.ts';
 import {
   badArgument,
   checkedOptions,
