@@ -70,6 +70,72 @@ test('requests without a date are refused only just after a long pause', async (
   assert.throws(() => admit(undefined, undefined, 1), { code: 'SERVER_STARTING' }, 'a slow body');
 });
 
+/** A port whose node's time follows the monotonic clock, plus the corrections that a test makes. */
+function openOnHost() {
+  const clock = virtualClock({ wallMs: timeMs });
+  const state = { correctionMs: 0, lacksQuorum: false };
+  const node = {
+    _timeMs: () => timeMs + clock.monotonicMs() + state.correctionMs,
+    _lacksQuorum: () => state.lacksQuorum,
+  };
+  const closing = new AbortController().signal;
+  const dates = new RequestDates({ node, clock, sessionMs: 20_000, closing });
+  const admit = (sentMs?: number): number =>
+    dates.admit({ sentMs, arrivedMs: clock.monotonicMs() }, undefined);
+  return { clock, state, node, admit };
+}
+
+const woken = { code: 'SERVER_STARTING', mayHaveCommitted: false };
+
+test('a long suspension of the host counts as a pause', () => {
+  const { clock, admit } = openOnHost();
+  clock.jumpWall(15_000);
+  assert.equal(admit(), 0);
+  clock.jumpWall(15_001);
+  assert.throws(() => admit(), woken);
+  clock.advance(wakingMs);
+  assert.equal(admit(), 0);
+});
+
+test('the delay of a request includes a suspension that the time of the node still lacks', () => {
+  const { clock, state, admit } = openOnHost();
+  clock.jumpWall(3_000);
+  assert.equal(admit(timeMs), 3_000);
+  assert.equal(admit(clock.wallMs()), 0);
+  clock.jumpWall(3_000);
+  assert.throws(() => admit(timeMs), woken);
+  state.correctionMs = 6_000;
+  assert.throws(() => admit(timeMs), { code: 'SESSION_EXPIRED' });
+  assert.equal(admit(clock.wallMs()), 0);
+});
+
+test('a jump of the wall clock is in doubt until the node has had time to ask its peers', () => {
+  const { clock, state, node, admit } = openOnHost();
+  const admitCurrent = (): number => admit(node._timeMs());
+  for (let count = 0; count < 2; count++) {
+    clock.jumpWall(10_000);
+    state.lacksQuorum = true;
+    clock.advance(60_000);
+    assert.throws(admitCurrent, woken);
+    state.lacksQuorum = false;
+    clock.advance(wakingMs - 1);
+    assert.throws(admitCurrent, woken);
+    clock.advance(1);
+    assert.equal(admitCurrent(), 0);
+  }
+  clock.jumpWall(10_000);
+  clock.advance(10_000);
+  assert.equal(admitCurrent(), 0, 'the doubt also ends without a request');
+});
+
+test('neither a wall clock nor a time that is set back raises a doubt', () => {
+  const { clock, state, node, admit } = openOnHost();
+  state.correctionMs = -300_000;
+  assert.equal(admit(node._timeMs()), 0);
+  clock.jumpWall(-300_000);
+  assert.equal(admit(node._timeMs()), 0);
+});
+
 test('an answer has the time of the node only if the date was wrong', async () => {
   const { dates } = openDates();
   const headersFor = async (sentMs: number) =>
