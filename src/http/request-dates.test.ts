@@ -112,10 +112,10 @@ test('the delay of a request includes a suspension that the time of the node sti
 test('a jump of the wall clock is in doubt until the node has had time to ask its peers', () => {
   const { clock, state, node, admit } = openOnHost();
   const admitCurrent = (): number => admit(node._timeMs());
-  for (let count = 0; count < 2; count++) {
+  for (const isolatedMs of [60_000, 0]) {
     clock.jumpWall(10_000);
-    state.lacksQuorum = true;
-    clock.advance(60_000);
+    state.lacksQuorum = isolatedMs > 0;
+    clock.advance(isolatedMs);
     assert.throws(admitCurrent, woken);
     state.lacksQuorum = false;
     clock.advance(wakingMs - 1);

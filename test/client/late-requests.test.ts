@@ -128,8 +128,9 @@ test('a request whose head arrives in time is run after a slow body, on every ro
     const sending = request(`${served.url}/v1/${path}`, { method: 'POST', headers });
     await once(sending, 'continue');
     skip();
-    const [answer] = await once(sending.end(JSON.stringify(body)), 'response');
-    const answered = await text(answer as IncomingMessage);
+    sending.end(JSON.stringify(body));
+    const [answer] = (await once(sending, 'response')) as [IncomingMessage];
+    const answered = await text(answer);
     assert.match(answered, /^1\n|"result":/, `${path}: ${answered}`);
   }
 });

@@ -10,6 +10,7 @@ import { RequestDates } from '../../src/http/request-dates.ts';
 import { command, defineMachine, type NodeOptions, query } from '../../src/index.ts';
 import { drawKeyForRetries } from '../../src/node/api/services/calls/drawn-keys.ts';
 import type { MachineKeys } from '../../src/node/api/services/calls/machine-keys.ts';
+import type { OwnNode } from '../../src/node/shared/api/node.ts';
 import { waitedMsOf, withStartTime } from '../../src/recipes/calls/context.ts';
 import { openRecipes, type Queue, recipeMachine } from '../../src/recipes/index.ts';
 import type { Schema } from '../../src/services/commands/schema.ts';
@@ -107,21 +108,29 @@ async function suspend(cluster: NodeCluster, nodeId: string): Promise<void> {
   clock?.resume();
 }
 
-for (const [what, isWarm] of [
-  ['waits for a leader', true],
-  ['asks for the version', false],
-] as const)
-  test(`a repetition whose host is suspended while it ${what} does not pay again (slow)`, async () => {
-    await using cluster = await tills({ sessionMs: 2 * sessionMs });
-    if (isWarm) await cluster.drive(cluster.at('b').pay(0));
-    await cluster.drive(cluster.at('a').pay(100, payment));
-    cluster.isolate(['b']);
-    const repetition = cluster.at('b').pay(100, payment).catch(codeOf);
-    await suspend(cluster, 'b');
-    assert.equal(await cluster.drive(repetition), 'SESSION_EXPIRED');
-    assert.equal(await cluster.drive(cluster.at('a').total()), 100);
-    assert.equal(await cluster.drive(cluster.at('b').pay(1, { idempotencyKey: 'next' })), 101);
-  });
+test('a repetition whose host is suspended while it asks for the version does not pay again (slow)', async () => {
+  await using cluster = await tills({ sessionMs: 2 * sessionMs });
+  await cluster.drive(cluster.at('a').pay(100, payment));
+  cluster.isolate(['b']);
+  const repetition = cluster.at('b').pay(100, payment).catch(codeOf);
+  await suspend(cluster, 'b');
+  assert.equal(await cluster.drive(repetition), 'SESSION_EXPIRED');
+  assert.equal(await cluster.drive(cluster.at('a').total()), 100);
+  assert.equal(await cluster.drive(cluster.at('b').pay(1, { idempotencyKey: 'next' })), 101);
+});
+
+test('a repetition whose host is suspended while it waits for a leader is not written again (slow)', async () => {
+  await using cluster = nodeCluster({ settings: { sessionMs: 2 * sessionMs } });
+  await cluster.openAll();
+  await cluster.makeLeader('a');
+  const pay = (nodeId: string) => cluster.node(nodeId).replicate(1, 'pay', '100', payment);
+  await cluster.drive(pay('a'));
+  cluster.isolate(['b'], 'cut');
+  await cluster.run(sessionMs);
+  const repetition = pay('b').catch(codeOf);
+  await suspend(cluster, 'b');
+  assert.equal(await cluster.drive(repetition), 'SESSION_EXPIRED');
+});
 
 test('a call whose host is suspended takes effect if no key was forgotten meanwhile (slow)', async () => {
   await using cluster = await tills({ sessionMs: 4 * sessionMs });
@@ -162,7 +171,8 @@ for (const [what, call] of Object.entries<(queue: Queue<string>) => Promise<unkn
 test('a slow upload takes effect unless its key may have been forgotten meanwhile (slow)', async (t) => {
   const settings = { sessionMs: 4_000 };
   await using cluster = await tills(settings);
-  const [node, clock] = [cluster.node('a'), cluster.time];
+  const node: OwnNode = cluster.node('a');
+  const clock = cluster.time;
   const dates = new RequestDates({ ...settings, node, clock, closing: t.signal });
   async function upload(idempotencyKey: string): Promise<unknown> {
     const timing = { timeoutMs: undefined, sentMs: clock.wallMs(), arrivedMs: clock.monotonicMs() };

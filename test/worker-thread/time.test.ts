@@ -1,12 +1,13 @@
 // The HTTP port of a node in a worker thread judges dates by the node's time, and not by the wall
 // clock of its host.
-// Slow: it starts a thread.
+// Slow: it starts threads.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { Layers } from '../../src/node/layers.ts';
 import { command, defineMachine, openNode, systemClock } from '../../src/index.ts';
+import type { Layers } from '../../src/node/layers.ts';
 import { virtualClock } from '../../src/testing/virtual-clock.ts';
+import { Thread } from '../../src/worker-thread/application/thread.ts';
 import { shareTime } from '../../src/worker-thread/thread/news.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
@@ -34,6 +35,21 @@ test('a wrong wall clock does not decide which dates are current', async (t) => 
     });
   assert.equal(await (await add(Date.now())).json(), 1);
   assert.match(await (await add(Date.now() - hourMs)).text(), /SESSION_EXPIRED/);
+});
+
+test('a command with an idempotency key takes its start time to the thread', async (t) => {
+  const options = { data: temporaryDirectory(t), machines: { counter }, logger() {} };
+  await using node = await openNode({ ...options, worker: true });
+  await node.waitForReady();
+  await node.service(counter).add();
+  const { mock } = t.mock.method(Thread.prototype, 'call');
+  // A call that has waited in this thread has its start time anyway.
+  const nowMs = systemClock.monotonicMs();
+  const stopped = t.mock.method(systemClock, 'monotonicMs', () => nowMs);
+  await node.service(counter).add(undefined, { idempotencyKey: 'order-17' });
+  stopped.mock.restore();
+  const write = mock.calls.find((call) => call.arguments[0]?.startsWith('replicate'));
+  assert.match(JSON.stringify(write?.arguments), /"_began":\{/);
 });
 
 test('the shared time follows a correction within a tick', () => {
