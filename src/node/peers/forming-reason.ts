@@ -6,6 +6,7 @@ import type { NodeId } from '../../ports/transport.ts';
 import type { Shared } from '../shared/index.ts';
 import { addressProblem } from './address-problems.ts';
 import type { Peers } from './context.ts';
+import { refusalAmong } from './refusals.ts';
 
 /** Undefined once the cluster has formed. */
 export function formingReason(peers: Peers): string | undefined {
@@ -17,7 +18,9 @@ export function formingReason(peers: Peers): string | undefined {
   });
   const awaited = missing.length === 0 ? 'the answer of a member' : listed(missing);
   const why =
-    addressProblem(peers)?.reason ?? 'all first members must run together once, with the same list';
+    refusalAmong(peers, awaitedIds) ??
+    addressProblem(peers)?.reason ??
+    'all first members must run together once, with the same list';
   return `the cluster has not formed yet: this node waits for ${awaited} (${why})`;
 }
 

@@ -11,35 +11,13 @@
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, emptiedFinding, few, listed } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
+import { causeOfFailure, type FailureCause } from '../../peers/index.ts';
 import type { ConnectionReport, Finding, NodeReport } from '../../shared/index.ts';
 import { expiredFinding, findingCauses, otherDirectoryFinding } from '../../shared/index.ts';
 import type { Facts } from './facts.ts';
 import { isExpired } from './node-rules.ts';
 
-/**
- * What tells the causes apart: our own codes (`error-catalogue.ts` and `connection-faults.ts`), and
- * the texts of the system and of OpenSSL. The first pattern that fits counts.
- */
-const failurePatterns = [
-  [/^NOT_AUTHENTICATED/, 'wrong-secret'],
-  [
-    /^(WRONG_CLUSTER|WRONG_NODE|PROTOCOL_VERSION)|NOT_A_NODE|wrong version number|Protocol error/,
-    'node-mismatched',
-  ],
-  [/certificate has expired/, 'certificate-expired'],
-  [/^WRONG_CERTIFICATE|\bcertificate\b|unknown ca/, 'certificate-refused'],
-  [/ECONNREFUSED/, 'node-down'],
-  [/ECONNRESET|EPIPE|socket (disconnected|hang up)|CONNECTION_CLOSED/, 'connection-dropped'],
-  // Nodes up to release 0.4.0 report these two faults without a code.
-  [/not a node/, 'node-mismatched'],
-  [/was closed|ended the stream/, 'connection-dropped'],
-] as const;
-
-type ContactCause =
-  | (typeof failurePatterns)[number][1]
-  | 'directory-emptied'
-  | 'directory-refused'
-  | 'node-unreachable';
+type ContactCause = FailureCause | 'directory-emptied' | 'directory-refused' | 'node-unreachable';
 
 /** What one node says about a peer. */
 interface Complaint {
@@ -194,8 +172,9 @@ function causeOf({ failure = '', directory }: ConnectionReport): ContactCause {
   // A node that runs with the wrong data directory closes its port once it knows that it is
   // refused. So test this first, or the node would seem to be down.
   if (directory === 'other') return 'directory-refused';
-  const matchedCause = failurePatterns.find(([pattern]) => pattern.test(failure))?.[1];
-  return matchedCause ?? (directory === 'empty' ? 'directory-emptied' : 'node-unreachable');
+  return (
+    causeOfFailure(failure) ?? (directory === 'empty' ? 'directory-emptied' : 'node-unreachable')
+  );
 }
 
 function reasonOf(connection: ConnectionReport, cause: ContactCause): string {
