@@ -18,6 +18,8 @@ export interface ErrorNotes {
   readonly file?: string;
   /** A connection was closed because its PINGs got no answer. */
   readonly isUnanswered?: boolean;
+  /** For INVALID_OPTION: the adapter may belong to a node that still runs. */
+  readonly isAdapterReused?: boolean;
 }
 
 const notesKey: unique symbol = Symbol('notes');

@@ -138,6 +138,12 @@ export function invalidOption(option: string, what: string): KommanderError {
   return withNotes(error, { ofOption: ` ${what}` });
 }
 
+/** The error for an adapter that is opened a second time. */
+export function adapterReused(option: 'transport' | 'discovery'): KommanderError {
+  const what = `was given to openNode before, and serves only one node, once: make a new ${option} for every call, also for a retry`;
+  return withNotes(invalidOption(option, what), { isAdapterReused: true });
+}
+
 /** The error for a call or request that its caller has to correct. */
 export function invalidArgument(name: string, message: string, cause?: unknown): KommanderError {
   const details = { argument: name };

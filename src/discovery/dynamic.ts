@@ -1,8 +1,7 @@
 // Discovery by the application, which adds and removes nodes at run time.
 
-import { assert } from '../base/assert.ts';
 import { formatEndpoint, isNodeId, nodeIdRule, parseEndpoint } from '../base/endpoint.ts';
-import { invalidArgument, KommanderError } from '../base/errors.ts';
+import { adapterReused, invalidArgument, KommanderError } from '../base/errors.ts';
 import type { DiscoveredNode, Discovery } from '../ports/discovery.ts';
 import type { Endpoint, NodeId } from '../ports/transport.ts';
 
@@ -43,7 +42,7 @@ export function dynamicDiscovery(nodes: Readonly<Record<NodeId, Endpoint>> = {})
   for (const [nodeId, endpoint] of Object.entries(nodes)) tryAdd({ nodeId, endpoint });
   return {
     async open(changed) {
-      assert(!isOpened, 'a discovery is opened once');
+      if (isOpened) throw adapterReused('discovery');
       isOpened = true;
       report = () => changed(listOf(known));
       report();

@@ -3,9 +3,8 @@
 // and `announced-nodes.ts` which announcements count. Without secrets, any machine on the network
 // can announce anything.
 
-import { assert } from '../base/assert.ts';
 import { parseEndpoint } from '../base/endpoint.ts';
-import { invalidOption } from '../base/errors.ts';
+import { adapterReused, invalidOption } from '../base/errors.ts';
 import type { Timer } from '../ports/clock.ts';
 import type { Discovery, DiscoveryContext } from '../ports/discovery.ts';
 import {
@@ -122,7 +121,7 @@ export function multicastDiscovery(options: MulticastOptions = {}): MulticastDis
   let closing: Promise<void> | undefined;
   return {
     async open(changed, context) {
-      assert(session === undefined && closing === undefined, 'a discovery is opened once');
+      if (session !== undefined || closing !== undefined) throw adapterReused('discovery');
       checkOwnEndpoint(context);
       const isSigned = settings.secrets.length > 0;
       const table = newAnnouncedNodes({ expiryMs: settings.expiryMs, isSigned });

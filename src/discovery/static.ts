@@ -1,8 +1,7 @@
 // Discovery from a fixed list of endpoints. The list does not decide membership.
 
-import { assert } from '../base/assert.ts';
 import { formatEndpoint, isNodeId, nodeIdRule, parseEndpoint } from '../base/endpoint.ts';
-import { KommanderError } from '../base/errors.ts';
+import { adapterReused, KommanderError } from '../base/errors.ts';
 import type { DiscoveredNode, Discovery } from '../ports/discovery.ts';
 import type { Endpoint, NodeId } from '../ports/transport.ts';
 
@@ -26,7 +25,7 @@ export function staticDiscovery(
   return {
     ...(Array.isArray(nodes) ? {} : { fixedNodes: { ...(nodes as Record<NodeId, Endpoint>) } }),
     async open(changed) {
-      assert(state === 'new', 'a discovery is opened once');
+      if (state !== 'new') throw adapterReused('discovery');
       state = 'open';
       changed([...known]);
     },

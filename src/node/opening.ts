@@ -5,6 +5,7 @@
 // `Layers` is the whole internal state of a node. Its `Presence` is its transport and discovery,
 // which a joining node needs before the layers can be built.
 
+import { notesOf } from '../base/error-notes.ts';
 import { invalidOption, isKommanderError } from '../base/errors.ts';
 import type { Discovery } from '../ports/discovery.ts';
 import type { WalEvents } from '../ports/wal.ts';
@@ -130,6 +131,11 @@ export async function openLayers(
       await storeStops(builtLayers);
     // Turns and frames in progress check the state and stop.
     if (builtLayers !== undefined) enterState(builtLayers.node, 'closed');
+    if (isKommanderError(error, 'INVALID_OPTION') && notesOf(error).isAdapterReused) {
+      // They may serve another node. The discovery is opened after the transport.
+      openedResources.delete(options.discovery);
+      if (error.details.option === 'transport') openedResources.delete(options.transport);
+    }
     await closeAll([...openedResources]);
     keepAlive?.cancel();
     throw error;

@@ -54,7 +54,7 @@ test('a delay longer than Node can count does not fire at once', () =>
 
 test('a negative or endless delay is a bug of the caller', () => {
   for (const delayMs of [-1, Number.NaN, Number.POSITIVE_INFINITY]) {
-    assert.throws(() => systemClock.setTimer(delayMs, () => {}), { name: 'AssertionError' });
+    assert.throws(() => systemClock.setTimer(delayMs, () => {}), { code: 'INVALID_ARGUMENT' });
   }
 });
 

@@ -1,7 +1,7 @@
 // The system clock: the only code of the library that reads the real time or sets a real timer.
 // Everything else gets a `Clock`, so that tests and the simulator can replace it.
 
-import { assert } from '../base/assert.ts';
+import { invalidArgument } from '../base/errors.ts';
 import { timerMsMax } from '../base/option-table.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 
@@ -28,8 +28,8 @@ export const foregroundTimers: Pick<Clock, 'setTimer'> = {
 };
 
 function setTimer(delayMs: number, callback: () => void): Timer {
-  assert(delayMs >= 0, 'a delay is not negative');
-  assert(Number.isFinite(delayMs), 'a delay is finite');
+  if (!(Number.isFinite(delayMs) && delayMs >= 0))
+    throw invalidArgument('delayMs', 'a timer needs a finite number of milliseconds, 0 or more');
   const dueMs = performance.now() + delayMs;
   let timeout = arm(delayMs);
   return { cancel: () => clearTimeout(timeout) };

@@ -52,9 +52,15 @@ export function timestampCounter(timestamp: Timestamp): number {
 /**
  * ISO 8601 in UTC and four digits of counter, `2026-11-23T09:03:11.123Z.0042`: 29 characters that
  * sort as time.
+ *
+ * @throws INVALID_ARGUMENT it is no timestamp
  */
 export function formatTimestamp(timestamp: Timestamp): string {
-  assert(isTimestamp(timestamp), 'a timestamp is a safe integer');
+  if (!isTimestamp(timestamp))
+    throw invalidArgument(
+      'timestamp',
+      'formatTimestamp needs the timestamp of an entry or a node, which is a whole number from 0 on',
+    );
   const counter = String(timestampCounter(timestamp)).padStart(4, '0');
   return `${new Date(timestampWallMs(timestamp)).toISOString()}.${counter}`;
 }

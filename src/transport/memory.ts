@@ -4,7 +4,7 @@
 // decoded, so that tests notice what the wire format does not carry.
 
 import { assert } from '../base/assert.ts';
-import { isKommanderError, KommanderError } from '../base/errors.ts';
+import { adapterReused, isKommanderError, KommanderError } from '../base/errors.ts';
 import { protocolVersionMax } from '../base/release.ts';
 import { knownOptions } from '../ports/known-options.ts';
 import {
@@ -189,7 +189,7 @@ function memoryTransport(network: Network): Transport {
   return {
     frameBytesMax: network.limits.frameBytesMax,
     async open(context) {
-      assert(member === undefined, 'a transport is opened once');
+      if (member !== undefined) throw adapterReused('transport');
       if (isClosed) throw cannotListen(context.listen, 'the transport is closed');
       member = openMember(network, context);
       connectAll(network);

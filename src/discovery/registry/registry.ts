@@ -3,7 +3,7 @@
 // for all registries; an adapter (`redis.ts`, `etcd.ts`, `consul.ts`, `dns.ts`) only makes the
 // requests. When a registry fails, the known nodes stay known, and requests are retried.
 
-import { assert } from '../../base/assert.ts';
+import { adapterReused } from '../../base/errors.ts';
 import { type Random, seededRandom } from '../../base/random.ts';
 import type { DiscoveredNode, Discovery, DiscoveryContext } from '../../ports/discovery.ts';
 import { backoffMs, pause } from '../../ports/pauses.ts';
@@ -102,8 +102,7 @@ export function registryDiscovery(rules: RegistryRules): Discovery {
   let closing: Promise<void> | undefined;
   return {
     async open(changed, context) {
-      assert(opening === undefined, 'a discovery is opened once');
-      assert(closing === undefined, 'a closed discovery is not opened');
+      if (opening !== undefined || closing !== undefined) throw adapterReused('discovery');
       const connecting = connect(rules, context);
       // The caller gets the error; then there is nothing to close.
       opening = connecting.then(
