@@ -108,6 +108,27 @@ export function record<Value extends object>(fields: Fields<Value>): Codec<Value
   };
 }
 
+/**
+ * A record to which later releases may add fields at the end. It begins with its length, so that a
+ * reader skips the fields that it does not know. Those that the writer lacks get their `defaults`.
+ */
+export function extensible<Value extends object>(
+  fields: Fields<Value>,
+  defaults: Value,
+): Codec<Value> {
+  const names = Object.keys(fields) as (keyof Value)[];
+  const known = record(fields);
+  return {
+    write: (writer, value) => writer.block(encode(known, value)),
+    read(outer) {
+      const reader = new ByteReader(outer.block());
+      const value = { ...defaults };
+      for (const name of names) if (reader.remaining > 0) value[name] = fields[name].read(reader);
+      return value;
+    },
+  };
+}
+
 /** A tagged union: the position of the value's `kind` in one byte, and the fields of that kind. */
 export function variant<Value extends { readonly kind: string }>(
   kinds: { readonly [One in Value as One['kind']]: Fields<Omit<One, 'kind'>> },

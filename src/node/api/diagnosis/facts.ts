@@ -104,6 +104,11 @@ export interface VoterOptions {
   readonly removeAfterMs: number | undefined;
 }
 
+export interface NodeNotes {
+  /** The partitions whose state machine is an object that another partition has got too. */
+  readonly sharingIds: readonly PartitionId[];
+}
+
 export interface Facts {
   /** The report of the node that was asked. */
   readonly ownReport: NodeReport;
@@ -123,6 +128,7 @@ export interface Facts {
   readonly addressProblem?: AddressProblem | undefined;
   readonly certificates?: ReadonlyMap<NodeId, CertificateReport>;
   readonly overloads?: ReadonlyMap<NodeId, readonly Overload[]>;
+  readonly notes?: ReadonlyMap<NodeId, NodeNotes>;
   readonly registryFailures?: ReadonlyMap<NodeId, string | undefined>;
   /** The bytes of each partition's state, if the peers were asked. */
   readonly stateSizes?: ReadonlyMap<PartitionId, number>;

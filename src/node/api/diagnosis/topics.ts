@@ -30,6 +30,7 @@ import { certificatesTopic, chainTopic } from './certificate-report.ts';
 import { founderTopic } from './founder-rules.ts';
 import { incidentsTopic } from './incidents.ts';
 import { nodeReport } from './node-report.ts';
+import { notesTopic } from './notes.ts';
 import { overloadTopic } from './overload-rules.ts';
 import { registryTopic } from './registry-rules.ts';
 import { isRemarkable, replicaReport } from './replica-report.ts';
@@ -165,6 +166,7 @@ export const diagnosisTopics: readonly Topic<unknown, unknown, Api>[] = [
   certificatesTopic,
   chainTopic,
   founderTopic,
+  notesTopic,
   overloadTopic,
   registryTopic,
   runtimeTopic,

@@ -77,6 +77,8 @@ export interface History {
   /** In the order of their last reports. */
   readonly incidents: Map<string, IncidentHistory>;
   readonly services: Map<PartitionId, ServiceHistory>;
+  /** @see NodeNotes */
+  readonly sharingIds: Set<PartitionId>;
 }
 
 export function newHistory(startedAtMs: number): History {
@@ -95,5 +97,6 @@ export function newHistory(startedAtMs: number): History {
     bugs: new Map(),
     incidents: new Map(),
     services: new Map(),
+    sharingIds: new Set(),
   };
 }

@@ -41,6 +41,7 @@ export const findingCauses = [
   'replica-lagging',
   // Problems that do not stop any write yet.
   'entries-missed',
+  'machine-shared',
   'sessions-filling',
   'backup-behind',
   'backup-damaged',
