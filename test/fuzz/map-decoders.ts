@@ -15,6 +15,7 @@ import { memoryTopic } from '../../src/node/api/backup/progress-exchange.ts';
 import { certificatesTopic } from '../../src/node/api/diagnosis/certificate-report.ts';
 import { healthCodec } from '../../src/node/api/diagnosis/health-rules.ts';
 import { stateTopic } from '../../src/node/api/diagnosis/state-report.ts';
+import { notesTopic } from '../../src/node/api/diagnosis/notes.ts';
 import { nodeTopic, replicasTopic } from '../../src/node/api/diagnosis/topics.ts';
 import { lastEndpointsCodec } from '../../src/node/control/gossip/last-endpoints.ts';
 import { machinesTopic } from '../../src/node/control/partitions/machine-calls.ts';
@@ -224,6 +225,7 @@ export const mapDecoders: readonly Decoder[] = [
   ]),
   described('last-endpoints', lastEndpointsCodec, [[{ nodeId: 'b', endpoint: 'host:1' }]]),
   described('node-report', nodeTopic.response, [sampleNodeReport]),
+  described('node-notes', notesTopic.response, [{ sharingIds: [1, 300] }]),
   described('certificate-report', certificatesTopic.response, [
     {
       nodes: {

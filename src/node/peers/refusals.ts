@@ -36,6 +36,18 @@ export function causeOfFailure(failure: string): FailureCause | undefined {
   return failurePatterns.find(([pattern]) => pattern.test(failure))?.[1];
 }
 
+/** A failure without the repetition of its reason in the words of the other side. */
+export function failureText(failure: string): string {
+  const isOfSecret = causeOfFailure(failure) === 'wrong-secret';
+  return isOfSecret ? failure.replace(/(?<=shared secret): .*/, '') : failure;
+}
+
+const hints: Partial<Record<FailureCause, string>> = {
+  'wrong-secret': '; give all nodes the same secret and security mode',
+  // TLS on only one side tells no reason.
+  'connection-dropped': '; check that both nodes have the same security mode',
+};
+
 /** For an error: the last refusal of the first of these peers that runs, but refuses this node. */
 export function refusalAmong(peers: Peers, nodeIds: readonly NodeId[]): string | undefined {
   for (const nodeId of nodeIds) {
@@ -43,10 +55,7 @@ export function refusalAmong(peers: Peers, nodeIds: readonly NodeId[]): string |
     const failure = peers.transport.failureOf?.(nodeId) ?? '';
     const cause = causeOfFailure(failure);
     if (cause === undefined || cause === 'node-down') continue;
-    // TLS on one side only tells no reason.
-    const hint =
-      cause === 'connection-dropped' ? '; check that both nodes have the same security mode' : '';
-    return `the last connection to "${nodeId}" failed: ${failure}${hint}`;
+    return `the last connection to "${nodeId}" failed: ${failureText(failure)}${hints[cause] ?? ''}`;
   }
   return undefined;
 }

@@ -11,7 +11,7 @@
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, emptiedFinding, few, listed } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { causeOfFailure, type FailureCause } from '../../peers/index.ts';
+import { causeOfFailure, type FailureCause, failureText } from '../../peers/index.ts';
 import type { ConnectionReport, Finding, NodeReport } from '../../shared/index.ts';
 import { expiredFinding, findingCauses, otherDirectoryFinding } from '../../shared/index.ts';
 import type { Facts } from './facts.ts';
@@ -182,11 +182,8 @@ function reasonOf(connection: ConnectionReport, cause: ContactCause): string {
   if (cause.startsWith('directory'))
     return 'it showed a directory that the cluster does not know it with';
   if (endpoint === undefined) return 'its address is not known';
-  // The rest of the message repeats the reason in the words of the other side, and gives advice.
-  const failureText =
-    cause === 'wrong-secret' ? failure?.replace(/(?<=shared secret): .*/, '') : failure;
-  const reason =
-    failureText ?? (isConnected ? 'the connection is open but silent' : 'not connected');
+  const absence = isConnected ? 'the connection is open but silent' : 'not connected';
+  const reason = failure === undefined ? absence : failureText(failure);
   return reason.includes(endpoint) ? reason : `${reason} (${endpoint})`;
 }
 

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { sampleNodeReport, sampleReplicaReport } from '../../../../test/support/sample-reports.ts';
 import { decode } from '../../../base/codec.ts';
+import { notesTopic } from './notes.ts';
 import { nodeTopic, replicasTopic } from './topics.ts';
 
 test('reports keep their format', () => {
@@ -15,4 +16,7 @@ test('reports keep their format', () => {
   assert.deepEqual(decode(replicasTopic.response, Buffer.from(replicas, 'hex')), [
     sampleReplicaReport,
   ]);
+  assert.deepEqual(decode(notesTopic.response, Buffer.from('03020102', 'hex')), {
+    sharingIds: [1, 2],
+  });
 });

@@ -3,6 +3,7 @@
 import { KommanderError, withoutEffect } from '../../../base/errors.ts';
 import { few } from '../../../base/wording.ts';
 import { pause } from '../../../ports/pauses.ts';
+import { otherMembers, refusalAmong } from '../../peers/index.ts';
 import { isOfAbsentMachine, lacksMachine } from '../../replica/index.ts';
 import type { WaitOptions } from '../../shared/index.ts';
 import { aborted, checkedOptions, checkOpen, limitsOf, nowMs, restMs } from '../../shared/index.ts';
@@ -27,7 +28,9 @@ export async function waitForReady(api: Api, options: WaitOptions | undefined): 
     checkNoneStopped(api, nowMs(api) >= askedUntilMs);
     if (nowMs(api) >= limits.deadlineMs) {
       const reason = few(reasons).join('; ');
-      throw new KommanderError(`this node is not ready: ${reason}. node.explain() says more`, {
+      const refusal = refusalAmong(api.peers, otherMembers(api.peers));
+      const why = refusal === undefined ? reason : `${reason} (${refusal})`;
+      throw new KommanderError(`this node is not ready: ${why}. node.explain() says more`, {
         code: 'NOT_READY',
         details: { reason },
       });

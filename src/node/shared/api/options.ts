@@ -127,7 +127,10 @@ export interface NodeOptions {
   readonly clock?: Clock;
   /** Seed of the random election timeouts. Range: a safe integer. Default: random. */
   readonly seed?: number;
-  /** Receives structured [log events](docs/reference/api.md#logger). */
+  /**
+   * Receives structured [log events](docs/reference/api.md#logger). Default: warnings and errors go
+   * to standard error.
+   */
   readonly logger?: Observer;
   /** [Event](docs/reference/api.md#events) listeners that are active from the start. */
   readonly listeners?: NodeListeners;
