@@ -1,6 +1,6 @@
 // Notices one state machine that a factory returns for several partitions. Each snapshot then has
 // the entries of all of them, and each `restore` replaces them all, so a restart loses or repeats
-// acknowledged writes. It is not refused, because the state may be in a database outside the object.
+// acknowledged writes. It is not refused, because the state may lie outside the object.
 
 import type { Observer } from '../ports/observer.ts';
 import type { StateMachine } from '../ports/state-machine.ts';

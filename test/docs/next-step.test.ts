@@ -30,6 +30,7 @@ interface Example {
   readonly ownCount?: number;
 }
 
+const libraryFile = './library.mjs';
 const library = `
 import { openNode as open } from 'kommander';
 export * from 'kommander';
@@ -144,12 +145,12 @@ test('every page of the low-level manual that opens a node is taken a step furth
 for (const [name, { text, add, save = '', ownCount = 0 }] of Object.entries(examples))
   test(`with three partitions, checkpoints and a restart, no write is lost or repeated: ${name} (slow)`, async () => {
     await inDirectory(async (directory) => {
-      const hooks = `import { hooks } from './library.mjs';
+      const hooks = `import { hooks } from '${libraryFile}';
         Object.assign(hooks, { add: ${add}, save: async () => { ${save} } });\n`;
-      const program = hooks + text.replaceAll("from 'kommander';", "from './library.mjs';");
+      const program = hooks + text.replaceAll("from 'kommander';", `from '${libraryFile}';`);
       for (const [file, content] of [
         ...filesBefore('docs/low-level/raw-writes.md'),
-        ['library.mjs', library] as const,
+        [libraryFile, library] as const,
         ['program.ts', await withFreePorts(program)] as const,
       ])
         await writeInto(directory, file, content);

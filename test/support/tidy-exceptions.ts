@@ -24,7 +24,7 @@ export const messageTextExceptions: Readonly<Record<string, string>> = {
   'src/dashboard/words.ts': 'shortens a summary for a heading, and decides nothing',
   'src/discovery/etcd.ts': 'reads messages of etcd',
   'src/discovery/redis/connection.ts': 'reads messages of Redis and of the system',
-  'src/node/api/diagnosis/contact-rules.ts':
+  'src/node/peers/refusals.ts':
     'reads codes, messages of the system and of OpenSSL, and two phrases of releases up to 0.4.0',
   'src/node/api/diagnosis/replica-report.ts': 'shows a cause only once',
   'src/node/peers/contact.ts': "looks for the system's code in what any transport says",

@@ -70,7 +70,7 @@ for (const worker of [false, true]) {
   });
 
   test(`new objects, one without snapshots, and one for each name are correct (worker: ${worker}) (slow)`, async (t) => {
-    // Each named machine is first made to see whether it can be split, for an id that it may not get.
+    // Each named machine is first made for inspection, with an id that it may not get.
     const machines = {
       one: always(withSnapshots()),
       two: always(withSnapshots()),

@@ -52,7 +52,9 @@ for (const [option, value, advice] of [
   });
 
 test('inherited options still count', async () => {
-  await using node = await openNode(Object.assign(Object.create({ partitions: 2 }), loneOptions()));
+  await using node = await openNode(
+    Object.assign(Object.create({ partitions: 2 }) as object, loneOptions()),
+  );
   assert.deepEqual(node.partitionIds(), [0, 1, 2]);
 });
 
@@ -115,10 +117,7 @@ async function pairOf(t: TestContext, wal = [memoryWal(), memoryWal()]) {
 /** Resolves once the call's error names a refusal, which takes an attempt to connect. */
 function untilNamed(call: () => Promise<unknown>, cause: RegExp): Promise<unknown> {
   return until(async () => {
-    const message = await call().then(
-      () => '',
-      (error: Error) => error.message,
-    );
+    const message = await call().then(() => '', String);
     return cause.test(message.split('the last connection to "b" failed')[1] ?? '');
   });
 }
@@ -142,7 +141,7 @@ test('a voter that returns with another secret is told from one that is down (sl
   await until(() =>
     write().then(
       () => false,
-      ({ message }) => /must run\)$/.test(message),
+      (error: unknown) => String(error).endsWith('must run)'),
     ),
   );
   await open(1, withSecret('y'));

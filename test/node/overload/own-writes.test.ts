@@ -101,7 +101,7 @@ for (const at of ['a', 'b'] as const)
     const writes = () => Array.from({ length: 1_500 }, () => leader.write(0, { timeoutMs: 9_000 }));
     void leader.loop.run(() => Promise.allSettled(writes()));
     await cluster.time.run(2_000);
-    const write = (serial: string, _isUrgent: boolean | 'always', options = { _isUrgent }) =>
+    const write = (serial: string, _isUrgent: boolean | 'always', options: object = { _isUrgent }) =>
       cluster.on(at, (node) => node.route('key').replicate('put', serial.padEnd(70_000), options));
     await cluster.drive(Promise.all([write('1', true), write('2', true), write('3', 'always')]));
     cluster.disk.b = 0;

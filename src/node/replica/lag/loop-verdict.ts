@@ -9,9 +9,9 @@ import { isMajority } from '../../../raft/quorum.ts';
 import type { ReplicaId } from '../../../raft/types.ts';
 
 /** A busy loop moves a partition at most once in this time. */
-export const stayMs = 600_000;
+const stayMs = 600_000;
 /** Only the balancer undoes a move to a lower priority, so the loop must be busy for this long. */
-export const longSpellMs = 30_000;
+const longSpellMs = 30_000;
 /** A voter is much quicker if its recent delays are shorter by this factor. */
 const quickerFactor = 4;
 

@@ -10,7 +10,7 @@ const floor = {
   count: 2_048,
   /** So many small entries. They overload no disk and no link. */
   bytesMin: 131_072,
-  /** Larger entries may have this, unless a slow disk or a thin link would hold them for seconds. */
+  /** Larger entries get this, unless a slow disk or a thin link would hold them for seconds. */
   bytesMax: 1_048_576,
 } as const;
 

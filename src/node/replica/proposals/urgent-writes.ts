@@ -1,11 +1,11 @@
-// The one bound on urgent writes. They pass admission control, and the application decides how many
-// of some of them there are, such as the renewals of `keepAlive`. So a node lets only a few be under
+// The one bound on urgent writes. They pass admission control, and for some, such as the renewals
+// of `keepAlive`, the application decides how many there are. So a node lets only a few be under
 // way for each partition, here or at its leader. The excess is treated like any other write.
 
 import type { Urgency } from '../../../ports/call-options.ts';
 import type { Partition } from '../state/partition.ts';
 
-export const urgentLimits = {
+const urgentLimits = {
   countMax: 512,
   /** A further large write needs less than this to be under way. */
   bytesMax: 65_536,
