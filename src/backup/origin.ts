@@ -14,6 +14,11 @@ export interface EntryRange {
   readonly partitionId: PartitionId;
   readonly afterIndex: LogIndex;
   readonly throughIndex: LogIndex;
+  /**
+   * From a caller that may stop early: the last entry that it needs, and how many more bytes it has
+   * room for. Nothing beyond either is requested ahead, because it would be thrown away.
+   */
+  readonly needed?: { readonly index: LogIndex; readonly roomBytes: () => number };
 }
 
 /** A shipper's request for a copy of a partition. */

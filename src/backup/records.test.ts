@@ -69,6 +69,22 @@ test('a record fetches each partition once, all at a time, and takes no cut that
   assert.deepEqual(events, ['ask 1', 'ask 2', 'get 1', 'get 2']);
 });
 
+test('the partitions that are being fetched share the room of the record', async () => {
+  const rig = await begun();
+  const fetch = rig.origin.entries.bind(rig.origin);
+  const shares: number[] = [];
+  rig.origin.entries = async function* (range, signal) {
+    const noteShare = () =>
+      shares.push(Math.round(recordLimits.bytes / (range.needed?.roomBytes() ?? 0)));
+    noteShare();
+    if (range.partitionId === 2) await new Promise(setImmediate).then(noteShare);
+    yield* fetch(range, signal);
+  };
+  rig.cut([4, 4]);
+  await rig.ship();
+  assert.deepEqual(shares, [2, 2, 1]);
+});
+
 test('the entries that are fetched for later cuts are bounded', async (t) => {
   const rig = await begun();
   lowerLimits(t, recordLimits, { readAheadBytesMax: 'write 5'.length, bytes: 1, fetchesMax: 2 });

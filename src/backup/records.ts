@@ -321,14 +321,16 @@ async function tryAddEntries(
 ): Promise<boolean> {
   const lacking = [...cut.indexes].filter(([id, index]) => shippedIndex(chain, id) !== index);
   const remaining = lacking.values();
+  let workerCount = Math.min(lacking.length, recordLimits.fetchesMax);
+  const roomBytes = (): number => (recordLimits.bytes - draft.byteLength) / workerCount;
   const work = async (): Promise<void> => {
     for (const [partitionId, cutIndex] of remaining) {
-      if (isFull(draft)) return;
+      if (isFull(draft)) break;
       const aheadIndex = Math.max(cutIndex, lastCut.indexes.get(partitionId) ?? 0);
-      await addPartition(chain, draft, { partitionId, cutIndex, aheadIndex });
+      await addPartition(chain, draft, { partitionId, cutIndex, aheadIndex, roomBytes });
     }
+    workerCount -= 1;
   };
-  const workerCount = Math.min(lacking.length, recordLimits.fetchesMax);
   await Promise.all(Array.from({ length: workerCount }, work));
   return !isFull(draft);
 }
@@ -340,10 +342,14 @@ async function tryAddEntries(
 async function addPartition(
   chain: Chain,
   draft: RecordDraft,
-  wanted: Record<'cutIndex' | 'aheadIndex', LogIndex> & { readonly partitionId: PartitionId },
+  wanted: Record<'cutIndex' | 'aheadIndex', LogIndex> & {
+    readonly partitionId: PartitionId;
+    /** This partition's share of what the record can still take. */
+    readonly roomBytes: () => number;
+  },
 ): Promise<void> {
   const { origin, objects, readAhead } = chain;
-  const { partitionId, cutIndex, aheadIndex: throughIndex } = wanted;
+  const { partitionId, cutIndex, aheadIndex: throughIndex, roomBytes } = wanted;
   /** @returns whether another page is needed */
   const addPage = (page: readonly Entry[]): boolean => {
     const entries = isFull(draft) ? [] : page.filter(({ index }) => index <= cutIndex);
@@ -364,11 +370,8 @@ async function addPartition(
   const isNext = keptPage[0]?.index === shippedIndex(chain, partitionId) + 1;
   if (isNext && !addPage(keptPage)) return;
   const afterIndex = shippedIndex(chain, partitionId);
-  for await (const page of origin.entries(
-    { partitionId, afterIndex, throughIndex },
-    objects.signal,
-  ))
-    if (!addPage(page)) return;
+  const range = { partitionId, afterIndex, throughIndex, needed: { index: cutIndex, roomBytes } };
+  for await (const page of origin.entries(range, objects.signal)) if (!addPage(page)) return;
   origin.observe({ level: 'warn', name: 'backup-gap', fields: { partitionId, afterIndex } });
   chain.brokenPartitions.add(partitionId);
 }

@@ -4,8 +4,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { backupSettings } from '../../../src/backup/options.ts';
+import { recordLimits } from '../../../src/backup/records.ts';
 import { seededRandom } from '../../../src/base/random.ts';
-import { feedLimits } from '../../../src/node/replica/feed/log-pages.ts';
+import { feedLimits, pageTopic } from '../../../src/node/replica/feed/log-pages.ts';
 import type { ServeOptions } from '../../../src/server/options/serve.ts';
 import { backupOf as optionOf } from '../../../src/server/serve/backup.ts';
 import { systemClock } from '../../../src/time/system-clock.ts';
@@ -183,6 +184,41 @@ test('pages that are fetched ahead from a peer give each entry once, whatever th
   assert.deepEqual(await textsAt(store), ['first', ...texts]);
   assert.ok(!cluster.seat('a').observed.some(({ name }) => name === 'backup-gap'));
 });
+
+for (const [what, cutCount, recordBytes] of [
+  ['many short cuts', 20, recordLimits.bytes],
+  ['one cut that fills many records', 1, 6_000],
+] as const)
+  test(`a backup fetches several pages at a time, and each entry about once: ${what}`, async (t) => {
+    lowerLimits(t, feedLimits, { pageBytesMax: 1_000 });
+    lowerLimits(t, recordLimits, { bytes: recordBytes });
+    const served = { entryCount: 0, openCount: 0, openCountMax: 0 };
+    const answer = pageTopic.answer.bind(pageTopic);
+    t.mock.method(pageTopic, 'answer', async (...call: Parameters<typeof answer>) => {
+      served.openCountMax = Math.max(served.openCountMax, ++served.openCount);
+      const page = await answer(...call);
+      served.openCount -= 1;
+      if (page.kind === 'page') served.entryCount += page.entries.length;
+      return page;
+    });
+    const store = fickleStore();
+    await using cluster = await withFailingShipper(store);
+    await cluster.run(3_000);
+    const put = (text: string) => cluster.node('b').replicate(1, 'put', Buffer.from(text));
+    await cluster.drive(put('first'));
+    store.isAway = true;
+    const texts = Array.from({ length: 300 }, (_, at) => String(at).padEnd(200));
+    const cutLength = texts.length / cutCount;
+    for (let at = 0; at < texts.length; at += cutLength) {
+      await cluster.drive(Promise.all(texts.slice(at, at + cutLength).map(put)));
+      await cluster.run(1_000);
+    }
+    store.isAway = false;
+    await cluster.run(10_000);
+    assert.deepEqual(await textsAt(store), ['first', ...texts]);
+    assert.ok(served.entryCount < 1.25 * texts.length, `${served.entryCount} entries were fetched`);
+    assert.ok(served.openCountMax > 1);
+  });
 
 test('once replicas are found to differ, the base is copied from the majority', async () => {
   const store = fickleStore();

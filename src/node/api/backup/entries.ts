@@ -3,7 +3,7 @@
 
 import type { EntryRange } from '../../../backup/origin.ts';
 import { isKommanderError } from '../../../base/errors.ts';
-import type { Entry, LogIndex } from '../../../raft/types.ts';
+import { type Entry, type LogIndex, payloadBytesOf } from '../../../raft/types.ts';
 import { nowMs, retryingMs } from '../../shared/index.ts';
 import { type Cursor, nextPage } from '../feed/sources.ts';
 import {
@@ -17,8 +17,9 @@ import { isUnapplied, storedEntries } from './stopped-logs.ts';
 /** Ends early if no node has the next entry any more. @throws PARTITION_BUSY, and as a feed */
 export async function* entriesIn(
   work: BackupWork,
-  { partitionId, afterIndex, throughIndex }: EntryRange,
+  range: EntryRange,
 ): AsyncGenerator<readonly Entry[], undefined> {
+  const { partitionId, afterIndex, throughIndex } = range;
   const { signal } = work;
   // Without a limit, a replica that has missed its removal would wait for ever for an entry that
   // the members have compacted.
@@ -44,7 +45,7 @@ export async function* entriesIn(
     cursor.nextIndex += wanted.length;
     // A page of one entry may be very large, so no others are held beside it.
     if (cursor.peer !== undefined && page.length > 1)
-      fetchEarly(work, cursor, { earlyPages, pageLength: page.length, throughIndex });
+      fetchEarly(work, cursor, { earlyPages, page, range });
     yield wanted;
   }
 }
@@ -65,14 +66,17 @@ interface EarlyPage {
 function fetchEarly(
   work: BackupWork,
   cursor: Cursor,
-  given: { earlyPages: EarlyPage[]; pageLength: number; throughIndex: LogIndex },
+  given: { earlyPages: EarlyPage[]; page: readonly Entry[]; range: EntryRange },
 ): void {
-  const { earlyPages, pageLength, throughIndex } = given;
-  const step = Math.ceil(0.9 * pageLength);
-  while (earlyPages.length < earlyPagesMax) {
+  const { earlyPages, page, range } = given;
+  const { needed, throughIndex } = range;
+  const step = Math.ceil(0.9 * page.length);
+  const fittingCount = (needed?.roomBytes() ?? Infinity) / Math.max(1, payloadBytesOf(page));
+  // The last page has yet to take its part of the room.
+  while (earlyPages.length < Math.min(earlyPagesMax, fittingCount - 1)) {
     const last = earlyPages.at(-1);
     const fromIndex = Math.max(cursor.nextIndex, last === undefined ? 0 : last.fromIndex + step);
-    if (fromIndex > throughIndex) return;
+    if (fromIndex > (needed?.index ?? throughIndex)) return;
     const entries = nextPage(work.api, { ...cursor, nextIndex: fromIndex }).catch(() => []);
     earlyPages.push({ fromIndex, entries });
   }
