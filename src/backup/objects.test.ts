@@ -6,8 +6,16 @@ import { memoryStore } from '../../test/support/memory-store.ts';
 import { newScript, objectsOf } from '../../test/support/scripted-backup.ts';
 import { block } from '../base/codec.ts';
 import { messageOf } from '../base/thrown.ts';
+import type { BackupStore, StoreCall } from '../ports/backup-store.ts';
 import { pause } from '../ports/pauses.ts';
-import { getObject, noCalls, putObject, silenceOf, timeoutFactorMax } from './objects.ts';
+import {
+  getObject,
+  listedOnce,
+  noCalls,
+  putObject,
+  silenceOf,
+  timeoutFactorMax,
+} from './objects.ts';
 
 const minuteMs = 60_000;
 
@@ -43,6 +51,19 @@ test('a slow transfer gets more time while the store answers, and is reported me
   assert.deepEqual([link.callCount, silenceOf(objects, clock.monotonicMs())], [3, undefined]);
   assert.equal(await readWithin(minuteMs + 1_000), 'open');
   assert.match(silenceOf(objects, clock.monotonicMs())?.message ?? '', /a transfer is slow/);
+});
+
+test('the progress of a call that was given up is no answer of the store', async () => {
+  const script = newScript();
+  const storeCalls: StoreCall[] = [];
+  const list: BackupStore['list'] = (_, call) => new Promise(() => storeCalls.push(call));
+  const objects = { ...objectsOf(script, { ...memoryStore(), list }), calls: noCalls() };
+  const listing = listedOnce(objects);
+  await script.clock.run(minuteMs);
+  assert.equal(await listing, undefined);
+  const { silentSinceMs } = objects.calls;
+  storeCalls[0]?._onProgress?.();
+  assert.equal(objects.calls.silentSinceMs, silentSinceMs);
 });
 
 test('a store that hangs gets no more time, and no transfer gets time without end', async () => {

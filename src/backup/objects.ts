@@ -418,10 +418,16 @@ async function callStoreOnce<Result>(
     reject(new Unanswered(unansweredText(timeoutMs)));
     call.abort();
   };
-  const timer = clock.setTimer(timeoutMs, end);
+  let timer = clock.setTimer(timeoutMs, end);
+  const _onProgress = (): void => {
+    if (call.signal.aborted) return;
+    timer.cancel();
+    timer = clock.setTimer(timeoutMs, end);
+    if (calls !== undefined) calls.silentSinceMs = clock.monotonicMs();
+  };
   signal.addEventListener('abort', end);
   try {
-    return await Promise.race([interrupted, work(store, { signal: call.signal })]);
+    return await Promise.race([interrupted, work(store, { signal: call.signal, _onProgress })]);
   } finally {
     timer.cancel();
     if (calls !== undefined) calls.count -= 1;

@@ -7,6 +7,8 @@ import { isObject } from '../base/plain-object.ts';
 export interface StoreCall {
   /** Fires when the caller no longer waits. */
   readonly signal: AbortSignal;
+  /** For Kommander's own stores: a step of the call has ended, so its time limit begins again. */
+  readonly _onProgress?: () => void;
 }
 
 /**

@@ -4,15 +4,18 @@
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
 import dns from 'node:dns';
-import { closeSync, constants, openSync, writeFileSync } from 'node:fs';
+import { closeSync, constants, mkdirSync, openSync, writeFileSync } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
+import { namesIn, noCalls, silenceOf } from '../../src/backup/objects.ts';
 import { directoryStore } from '../../src/backup/stores/directory.ts';
 import { sharedLookup } from '../../src/backup/stores/s3-lookups.ts';
+import { messageOf } from '../../src/base/thrown.ts';
 import { stampOf } from '../../src/net/tls/contents.ts';
-import { inCredentialsThread } from '../../src/ports/thread-pool.ts';
+import { inBackupThread, inCredentialsThread } from '../../src/ports/thread-pool.ts';
 import { lacks } from '../support/needs.ts';
+import { newScript, objectsOf } from '../support/scripted-backup.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
 function fileCallCount(): number {
@@ -48,6 +51,49 @@ test('calls of directories that hang keep one thread, and abandoned ones never b
     await Promise.allSettled([first, ...others]);
     closeSync(writer);
   }
+});
+
+async function collect(names: AsyncIterable<string>): Promise<string[]> {
+  const all: string[] = [];
+  for await (const name of names) all.push(name);
+  return all;
+}
+
+/** Begins to list a directory with a folder for each of these letters. */
+function listingOf(t: TestContext, folders: string) {
+  const root = temporaryDirectory(t);
+  for (const folder of folders) {
+    mkdirSync(join(root, folder));
+    writeFileSync(join(root, folder, '0'), '');
+  }
+  const script = newScript();
+  const store = directoryStore(root);
+  const objects = { ...objectsOf(script, store), calls: noCalls() };
+  const listing = collect(namesIn(objects, '')).catch(messageOf);
+  /** Takes the thread for so long, as an upload does. */
+  const occupy = (ms: number): Promise<unknown> => inBackupThread(() => script.clock.run(ms));
+  return { objects, listing, occupy, clock: script.clock };
+}
+
+test('a listing lets other calls pass after each folder, and has time while it advances', async (t) => {
+  const { objects, listing, occupy, clock } = listingOf(t, 'abcde');
+  for (const _ of 'abcde') {
+    await occupy(objects.timeoutMs / 4 + 1);
+    assert.equal(objects.calls.count, 1, 'the listing is under way');
+    assert.equal(silenceOf(objects, clock.monotonicMs()), undefined);
+  }
+  assert.deepEqual(await listing, ['a/0', 'b/0', 'c/0', 'd/0', 'e/0']);
+});
+
+test('a listing that does not advance runs out of time, and an abandoned one ends', async (t) => {
+  const { objects, listing, occupy } = listingOf(t, 'ab');
+  const abandon = new AbortController();
+  const call = { after: undefined, limit: 9, signal: abandon.signal };
+  const abandoned = assert.rejects(objects.store.list('', call), { name: 'AbortError' });
+  abandon.abort();
+  await occupy(objects.timeoutMs);
+  assert.match(String(await listing), /has not answered within/);
+  await abandoned;
 });
 
 test('certificates are not looked at while another call for credentials hangs', async (t) => {
