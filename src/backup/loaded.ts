@@ -2,7 +2,7 @@
 
 export { checkMark, fetchMark, needsOperator } from './destination.ts';
 export { withMark } from './marks.ts';
-export { newestSound, silenceOf } from './objects.ts';
+export { isVolumeHung, newestSound, silenceOf } from './objects.ts';
 export { type BackupSettings, backupSettings } from './options.ts';
 export { type Findings, noFindings, restorableTimes } from './restorable-times.ts';
 export { startShipper } from './shipper.ts';

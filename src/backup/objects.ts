@@ -39,6 +39,8 @@ export interface OpenCalls {
   count: number;
   /** Since when there has been such a call, and the store has answered none. Monotonic. */
   silentSinceMs: number;
+  /** Whether the last call that has ended got no answer. */
+  isLastUnanswered: boolean;
   /** The transfers that have run out of time, and are being repeated with a longer limit. */
   slowCount: number;
   /** The time per byte that the last large write has taken. */
@@ -47,7 +49,7 @@ export interface OpenCalls {
 
 /** For a store that was not called yet. */
 export function noCalls(): OpenCalls {
-  return { count: 0, silentSinceMs: 0, slowCount: 0, writeMsPerByte: 0 };
+  return { count: 0, silentSinceMs: 0, isLastUnanswered: false, slowCount: 0, writeMsPerByte: 0 };
 }
 
 /**
@@ -63,17 +65,30 @@ export const silenceMsMax = 20_000;
 
 /** The failure of a store that hangs; undefined if it does not. */
 export function silenceOf(
-  opened: Pick<Objects, 'title'> & { readonly calls: OpenCalls },
+  opened: Pick<Objects, 'title' | 'isDirectory'> & { readonly calls: OpenCalls },
   nowMs: number,
 ): KommanderError | undefined {
-  const { count, silentSinceMs, slowCount } = opened.calls;
-  if (slowCount > 0)
+  if (opened.calls.slowCount > 0)
     return storeFailed(
       opened,
       'it answers, but a transfer is slow, and is repeated with more time',
     );
-  const isSilent = count > 0 && nowMs - silentSinceMs >= silenceMsMax;
-  return isSilent ? storeFailed(opened, unansweredText(silenceMsMax)) : undefined;
+  const reason = unansweredText(silenceMsMax);
+  return isSilent(opened.calls, nowMs)
+    ? storeFailed(opened, reason, new Unanswered(reason))
+    : undefined;
+}
+
+/** Whether this node's calls of a directory get no answer. */
+export function isVolumeHung(
+  { isDirectory, calls }: Pick<Objects, 'isDirectory'> & { readonly calls: OpenCalls },
+  nowMs: number,
+): boolean {
+  return isDirectory === true && (calls.isLastUnanswered || isSilent(calls, nowMs));
+}
+
+function isSilent({ count, silentSinceMs }: OpenCalls, nowMs: number): boolean {
+  return count > 0 && nowMs - silentSinceMs >= silenceMsMax;
 }
 
 /** The reason of a call that has timed out. */
@@ -431,6 +446,7 @@ async function callStoreOnce<Result>(
   } finally {
     timer.cancel();
     if (calls !== undefined) calls.count -= 1;
+    if (calls !== undefined && !signal.aborted) calls.isLastUnanswered = call.signal.aborted;
     if (calls !== undefined && !call.signal.aborted) calls.silentSinceMs = clock.monotonicMs();
     signal.removeEventListener('abort', end);
   }
@@ -443,17 +459,20 @@ export function isDenial(cause: unknown): boolean {
 
 /** The error for a failure of the store that is not one of Kommander's own. */
 export function storeFailed(
-  { title }: Pick<Objects, 'title'>,
+  { title, isDirectory }: Pick<Objects, 'title' | 'isDirectory'>,
   reason: string,
   cause?: unknown,
 ): KommanderError {
-  const advice = adviceFor(cause);
+  const advice = isDirectory && cause instanceof Unanswered ? hungVolumeAdvice : adviceFor(cause);
   return new KommanderError(`the store of the backup, ${title}, has failed: ${reason}; ${advice}`, {
     code: 'BACKUP_STORE_FAILED',
     details: { reason },
     cause,
   });
 }
+
+const hungVolumeAdvice =
+  'a call to its volume has not returned, and all others wait for it: if the volume was mounted again since, restart the process';
 
 function adviceFor(cause: unknown): string {
   if (errorCodeOf(cause) === 'EROFS')

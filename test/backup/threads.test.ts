@@ -8,12 +8,20 @@ import { closeSync, constants, mkdirSync, openSync, writeFileSync } from 'node:f
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { namesIn, noCalls, silenceOf } from '../../src/backup/objects.ts';
+import {
+  isVolumeHung,
+  namesIn,
+  noCalls,
+  silenceOf,
+  storeFailed,
+} from '../../src/backup/objects.ts';
 import { directoryStore } from '../../src/backup/stores/directory.ts';
 import { sharedLookup } from '../../src/backup/stores/s3-lookups.ts';
 import { messageOf } from '../../src/base/thrown.ts';
 import { stampOf } from '../../src/net/tls/contents.ts';
 import { inBackupThread, inCredentialsThread } from '../../src/ports/thread-pool.ts';
+import { opened } from '../support/backups.ts';
+import { memoryStore } from '../support/memory-store.ts';
 import { lacks } from '../support/needs.ts';
 import { newScript, objectsOf } from '../support/scripted-backup.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -94,6 +102,40 @@ test('a listing that does not advance runs out of time, and an abandoned one end
   await occupy(objects.timeoutMs);
   assert.match(String(await listing), /has not answered within/);
   await abandoned;
+});
+
+test('every node advises a restart while its directory hangs, but not for a bucket (slow)', async (t) => {
+  const hanging = Promise.withResolvers<void>();
+  const bucket = memoryStore(() => hanging.promise);
+  t.after(() => hanging.resolve());
+  void inBackupThread(() => hanging.promise);
+  for (const to of [temporaryDirectory(t), bucket]) {
+    const settings = { tickMs: 100, electionTicks: 5, backup: { to } };
+    await using cluster = await opened({ settings });
+    // Before the first call runs out of time, and after.
+    for (const ms of [40_000, 30_000]) {
+      await cluster.run(ms);
+      for (const nodeId of cluster.nodeIds) {
+        const { findings } = await cluster.drive(cluster.node(nodeId).explain());
+        const finding = findings.find(({ cause }) => cause === 'backup-behind') ?? assert.fail();
+        assert.equal(/restart/.test(finding.evidence.join()), to !== bucket);
+        // Only the shipper has called the store so far.
+        if (cluster.node(nodeId).isLeader(0))
+          assert.match(finding.nextStep, to === bucket ? /^Remove the cause/ : /again, restart/);
+      }
+    }
+  }
+});
+
+test('a directory that answers again, even with an error, calls for no restart', async (t) => {
+  const { objects, listing, occupy, clock } = listingOf(t, 'a');
+  const isHung = () => isVolumeHung({ ...objects, isDirectory: true }, clock.monotonicMs());
+  await occupy(objects.timeoutMs).then(() => listing);
+  assert.equal(isHung(), true);
+  await namesIn(objects, '').next();
+  assert.equal(isHung(), false);
+  const { message } = storeFailed({ title: '/mnt', isDirectory: true }, 'EIO', new Error('EIO'));
+  assert.doesNotMatch(message, /restart/);
 });
 
 test('certificates are not looked at while another call for credentials hangs', async (t) => {

@@ -29,6 +29,8 @@ export interface OpenedStore {
   readonly title: string;
   /** Only for a bucket or a directory. */
   readonly probe?: Probing['probe'];
+  /** Its calls cannot be cancelled, so one that hangs holds up all others. */
+  readonly isDirectory?: true;
 }
 
 /** @throws INVALID_OPTION, MISSING_DEPENDENCY */
@@ -65,5 +67,5 @@ async function bareStore(opening: Opening): Promise<OpenedStore> {
   // Resolved now, because the process may change its working directory later.
   const path = resolve(location);
   const store = directoryStore(path);
-  return { store, title: path, probe: store.probe };
+  return { store, title: path, probe: store.probe, isDirectory: true };
 }

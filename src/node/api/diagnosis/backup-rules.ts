@@ -59,6 +59,9 @@ function behindFindings(backup: BackupFacts, nodeId: string): Finding[] {
   // The threshold allows for the default interval of one second; a longer interval adds to it.
   const isLate = ageMs >= thresholds.backupAgeMs + backup.intervalMs - 1_000;
   if (!isRefused && !isLate) return differenceFindings(backup);
+  const remedy = backup.isVolumeHung
+    ? 'The backup continues when the same mount answers. If the volume was mounted again, restart the process of every node that used the old mount, one at a time: its call there may never return.'
+    : 'Remove the cause; the backup then continues by itself.';
   return [
     {
       cause: 'backup-behind',
@@ -71,8 +74,7 @@ function behindFindings(backup: BackupFacts, nodeId: string): Finding[] {
           : `its newest recovery point is of ${timeText(newestCutMs)}`,
         `node ${nodeId} holds ${sizeText(heldBytes)} of its log for it`,
       ],
-      nextStep:
-        'Remove the cause; the backup then continues by itself. `kommander backup list` shows the times that can be restored.',
+      nextStep: `${remedy} \`kommander backup list\` shows the times that can be restored.`,
     },
   ];
 }

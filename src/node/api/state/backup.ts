@@ -210,6 +210,8 @@ export interface BackupFacts extends BackupStatus {
   readonly keepAmbiguity: string | undefined;
   /** Whether this node has run for so long that it should know the period of every member. */
   readonly isSurveyOverdue: boolean;
+  /** Whether the destination is a directory that does not answer this node. */
+  readonly isVolumeHung: boolean;
   /** On the shipper: why the destinations of other running nodes do not have the backup. */
   readonly differences: ReadonlyMap<NodeId, string>;
 }
