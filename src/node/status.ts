@@ -105,12 +105,22 @@ function partitionStatus(layers: Layers, partition: Partition): PartitionStatus 
       holds: holdsOf(partition),
       keptBy: logKeeper(layers.replicas, partition),
     },
-    // A checkpoint measures the database of a service, although it takes no snapshot of it.
-    stateBytes: stateBytesOf(layers.replicas, partition) ?? partition.retention.rowBytes,
+    stateBytes: shownStateBytes(layers, partition),
     queuedProposals: partition.proposals.entries,
     lagging: isLagging(partition),
     stopped: partition.stopError?.message,
   };
+}
+
+/**
+ * A checkpoint measures the rows of a service's database. Its snapshot also has the stored results,
+ * so that counts only from a restore, split or merge until the next checkpoint.
+ */
+function shownStateBytes({ replicas }: Layers, partition: Partition): number | undefined {
+  const { rowBytes, measuredRangeIndex } = partition.retention;
+  if (rowBytes !== undefined && measuredRangeIndex === partition.keyRange.sinceIndex)
+    return rowBytes;
+  return stateBytesOf(replicas, partition) ?? rowBytes;
 }
 
 function versionField(partition: Partition): Pick<PartitionStatus, 'machineVersion'> {

@@ -7,6 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import {
+  command,
   defineMachine,
   type NodeOptions,
   openNode,
@@ -18,6 +19,7 @@ import { sqlite } from '../../src/sqlite/index.ts';
 import { memoryNetwork } from '../../src/transport/memory.ts';
 import { loadSqlite } from '../../src/wal/directory/node-sqlite.ts';
 import { durableWal } from '../../src/wal/durable.ts';
+import { collected } from '../support/backups.ts';
 import { type NodeCluster, nodeCluster } from '../support/node-cluster.ts';
 import { recoverInto, storesOf } from '../support/recovered-cluster.ts';
 import { laterMs, pricedShows, shows } from '../support/sqlite-shows.ts';
@@ -82,6 +84,52 @@ for (const tableCount of [1, 30])
     }
   });
 
+test('a backup adds no results to the size for `splitBytes`, and a merge adds its rows at once (slow)', async () => {
+  const byId = { key: (id: string) => id };
+  const blobs = defineMachine({
+    initial: sqlite({ schema: 'CREATE TABLE t (id TEXT PRIMARY KEY, blob)', keys: { t: 'id' } }),
+    commands: {
+      echo: command(byId, () => 'x'.repeat(500_000)),
+      keep: command(byId, (db, id) => void db.run('INSERT INTO t VALUES (?, zeroblob(40000))', id)),
+    },
+  });
+  await using cluster = await opened(1, { stateMachine: blobs });
+  const { drive } = cluster;
+  const node = cluster.node('a');
+  const bytesOf = (id: number): number =>
+    cluster.node('a').status().partitions[id]?.stateBytes ?? Number.NaN;
+  await drive(node.splitPartition(1));
+  await drive(Promise.all(names.map((id) => node.service(blobs).keep(id))));
+  await drive(node.service(blobs).echo('any'));
+  for (const id of [1, 2]) await drive(node.checkpoint(id));
+  const rowBytes = bytesOf(1) + bytesOf(2);
+  await drive(collected(node.backup()));
+  assert.equal(bytesOf(1) + bytesOf(2), rowBytes);
+  await cluster.crash('a');
+  await cluster.start('a');
+  await cluster.leader();
+  assert.equal(bytesOf(1) + bytesOf(2), rowBytes);
+  await drive(cluster.node('a').mergePartitions(1, 2));
+  assert.ok(bytesOf(1) >= 40_000 * names.length, `${bytesOf(1)} bytes`);
+});
+
+test('a database that a start replaces by its snapshot does not keep its former size (slow)', async () => {
+  await using cluster = await opened(1);
+  const { drive, at } = cluster;
+  const [directory, copy] = [cluster.directoryOf('a'), cluster.directoryOf('copy')];
+  await drive(at('a').open('hamlet'));
+  await drive(cluster.node('a').checkpoint(1));
+  cpSync(directory, copy, { recursive: true });
+  await drive(Promise.all(names.map((show) => at('a').open(show.padEnd(900)))));
+  await drive(collected(cluster.node('a').backup()));
+  const bytesOf = (): number => cluster.node('a').status().partitions[1]?.stateBytes ?? 0;
+  await cluster.crash('a');
+  await cluster.start('a', { stateDirectory: copy });
+  await cluster.leader();
+  await drive(at('a').show('hamlet'));
+  assert.ok(bytesOf() >= 900 * names.length, `${bytesOf()} bytes`);
+});
+
 test('without a directory, a test has temporary databases that checkpoints store (slow)', async () => {
   await using cluster = nodeCluster({ nodes: 1, settings: { stateMachine: shows } });
   await cluster.openAll();
@@ -89,6 +137,11 @@ test('without a directory, a test has temporary databases that checkpoints store
   await cluster.drive(cluster.node('a').checkpoint(1));
   const node = await cluster.restart('a');
   assert.equal((await cluster.drive(node.service(shows).show('hamlet'))).free, 100);
+  const { stateBytes: bytesBefore = Number.NaN } = node.status().partitions[1] ?? {};
+  for (const letter of 'abcdefghij')
+    await cluster.drive(node.service(shows).open(letter.repeat(500)));
+  await cluster.drive(node.checkpoint(1));
+  assert.ok((node.status().partitions[1]?.stateBytes ?? 0) > bytesBefore, 'the size is renewed');
 });
 
 test('a restart applies nothing twice, and a retry gets its result or refusal', async () => {

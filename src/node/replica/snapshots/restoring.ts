@@ -97,6 +97,7 @@ async function restoreMachine(
   if (descriptor === undefined && originalIndex(partition.gaps, snapshot.index) === 0) return;
   const { snapshots, applyState } = partition;
   forgetStoreAhead(partition);
+  partition.retention.rowBytes = undefined;
   snapshots.formerStoreIndex = Math.max(snapshots.formerStoreIndex, applyState.machineIndex);
   const name = hasRawStore(partition) ? descriptor?.stored?.name : undefined;
   if (name !== undefined)

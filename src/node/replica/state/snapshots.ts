@@ -251,6 +251,8 @@ export interface Retention {
   storeBytes: number | undefined;
   /** The part of `storeBytes` that a split would divide. */
   rowBytes: number | undefined;
+  /** The `sinceIndex` of the key range at which `rowBytes` was measured. */
+  measuredRangeIndex: LogIndex;
   /** The reason why the last checkpoint did not allow more. */
   limitedBy: 'trailingEntries' | 'slowestReplica' | 'savedIndex' | undefined;
   /**
@@ -272,6 +274,7 @@ export function newRetention(compactedIndex: LogIndex): Retention {
     cheaperBytes: 0,
     storeBytes: undefined,
     rowBytes: undefined,
+    measuredRangeIndex: 0,
     limitedBy: undefined,
     limitedThroughIndex: 0,
   };
