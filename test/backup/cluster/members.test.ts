@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import { backupSettings } from '../../../src/backup/options.ts';
 import { recordLimits } from '../../../src/backup/records.ts';
 import { seededRandom } from '../../../src/base/random.ts';
+import { surveyTopic } from '../../../src/node/api/backup/member-survey.ts';
 import { feedLimits, pageTopic } from '../../../src/node/replica/feed/log-pages.ts';
 import type { ServeOptions } from '../../../src/server/options/serve.ts';
 import { backupOf as optionOf } from '../../../src/server/serve/backup.ts';
@@ -25,7 +26,7 @@ import { counterCluster, keys } from '../../support/counter-cluster.ts';
 import { journal } from '../../support/journal.ts';
 import { lowerLimits } from '../../support/lower-limits.ts';
 import { type MemoryStore, memoryStore } from '../../support/memory-store.ts';
-import type { NodeCluster } from '../../support/node-cluster.ts';
+import { type NodeCluster, nodeCluster } from '../../support/node-cluster.ts';
 
 async function writeFor(cluster: NodeCluster, seconds: number): Promise<void> {
   for (let count = 0; count < seconds / 5; count++) {
@@ -78,6 +79,21 @@ test('nothing is deleted while a member has never told its period', async () => 
   await cluster.open('c');
   await writeFor(cluster, 15);
   assert.ok((await firstTimeMs(store)) > firstMs);
+});
+
+test('a member that has not told its period is reported ten minutes after it has joined', async () => {
+  const settings = { ...settingsFor(memoryStore()), tickMs: 500 };
+  await using cluster = nodeCluster({ nodes: 2, firstMembers: 1, settings });
+  await cluster.open('a');
+  await cluster.run(600_000);
+  const joining = cluster.begin('b', { join: [cluster.seat('a').endpoint], joinAs: 'none' });
+  // It stays silent, as an earlier release does.
+  await cluster.drive(joining);
+  cluster.seat('b').layers?.peers.topicHandlers.delete(surveyTopic.name);
+  await cluster.run(590_000);
+  assert.deepEqual(await keepEvidence(cluster, 'a'), []);
+  await cluster.run(20_000);
+  assert.match((await keepEvidence(cluster, 'a')).join(), /node b has not told its period/);
 });
 
 test('a period that may have been meant in a longer unit is ambiguous, and no other', async () => {

@@ -30,7 +30,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import { roundTripLimits } from '../../control/index.ts';
 import { askPeers, connectedIds, type Topic } from '../../peers/index.ts';
 import { scheduleTurn, storeMeta } from '../../replica/index.ts';
-import { decodeMetadata, limitsOf, metaKeys } from '../../shared/index.ts';
+import { decodeMetadata, limitsOf, metaKeys, nowMs } from '../../shared/index.ts';
 import type { Continuous, MemberKeep, Repair, Survey } from '../state/backup.ts';
 import type { Api } from '../state/context.ts';
 
@@ -87,6 +87,15 @@ export function memberKeeps(api: Api, continuous: Continuous): Map<NodeId, numbe
   const known = new Map(keeps.map(({ nodeId, keepMs = Infinity }) => [nodeId, keepMs]));
   const nodeIds = [...api.peers.replicaIds.keys()].filter((nodeId) => known.get(nodeId) !== 0);
   return new Map(nodeIds.map((nodeId) => [nodeId, known.get(nodeId)]));
+}
+
+/** Notes since when each member's period is unknown. A member may have joined just now. */
+export function noteUnknownKeeps(api: Api, continuous: Continuous): void {
+  const sinceMs = new Map<NodeId, number>();
+  for (const [nodeId, keepMs] of memberKeeps(api, continuous))
+    if (keepMs === undefined)
+      sinceMs.set(nodeId, continuous.unknownKeepsSinceMs.get(nodeId) ?? nowMs(api));
+  continuous.unknownKeepsSinceMs = sinceMs;
 }
 
 /** The period by which the backup deletes; infinite while that of some member is in doubt. */

@@ -171,6 +171,8 @@ export interface Continuous extends LoadedBackup {
    */
   persistedState: Remembered;
   survey: Survey;
+  /** Since when this node has lacked the period of each of these members. Monotonic. */
+  unknownKeepsSinceMs: ReadonlyMap<NodeId, number>;
   /** The partitions whose replicas differed when this node last looked. */
   readonly divergedIds: Set<PartitionId>;
   /** Must be called before a replica's state is changed outside its log. */
@@ -208,7 +210,7 @@ export interface BackupFacts extends BackupStatus {
   readonly keeps: ReadonlyMap<NodeId, number | undefined>;
   /** Why this node's own period is ambiguous. */
   readonly keepAmbiguity: string | undefined;
-  /** Whether this node has run for so long that it should know the period of every member. */
+  /** Whether this node has waited so long for the period of some member that it should know it. */
   readonly isSurveyOverdue: boolean;
   /** Whether the destination is a directory that does not answer this node. */
   readonly isVolumeHung: boolean;
