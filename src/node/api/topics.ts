@@ -1,7 +1,7 @@
 // The remote procedure calls from peers that this layer answers. A topic is one kind of call.
 
 import type { Topic } from '../peers/index.ts';
-import { lossTopic, progressTopic, surveyTopic } from './backup/continuous.ts';
+import { lossTopic, progressTopic, surveyDigestTopic, surveyTopic } from './backup/continuous.ts';
 import { silenceTopic } from './backup/paused.ts';
 import { positionsTopic } from './backup/positions.ts';
 import { memoryTopic } from './backup/progress-exchange.ts';
@@ -27,6 +27,7 @@ export const apiTopics: readonly Topic<unknown, unknown, Api>[] = [
   progressTopic,
   lossTopic,
   surveyTopic,
+  surveyDigestTopic,
   memoryTopic,
   silenceTopic,
   messagesTopic,

@@ -96,6 +96,40 @@ test('a member that has not told its period is reported ten minutes after it has
   assert.match((await keepEvidence(cluster, 'a')).join(), /node b has not told its period/);
 });
 
+/** A cluster whose members all know of a repair. Node a ships. */
+async function repaired(store: MemoryStore): Promise<NodeCluster> {
+  const cluster = await counterCluster({ settings: settingsFor(store) });
+  await cluster.makeLeader('a', 0);
+  await cluster.drive(cluster.node('b').rebuild(1, { nodeId: 'c', from: 'b' }));
+  await cluster.run(10_000);
+  return cluster;
+}
+
+test('repairs are not sent again to members that know them, but every change is', async (t) => {
+  const store = memoryStore();
+  await using cluster = await repaired(store);
+  const { mock } = t.mock.method(surveyTopic, 'answer');
+  await cluster.run(10_000);
+  assert.equal(mock.callCount(), 0);
+
+  const { size } = store.objects;
+  await cluster.drive(cluster.node('b').rebuild(1, { nodeId: 'c', from: 'b' }));
+  await cluster.run(10_000);
+  assert.ok(store.objects.size > size, 'the base is replaced');
+  await cluster.restart('c', settingsFor(store, { keep: '30d' }));
+  await cluster.run(10_000);
+  assert.equal(backupOf(cluster, 'b')?.keep, '30 days');
+});
+
+test('a member whose release knows no digest of the survey still tells its changes', async () => {
+  const store = memoryStore();
+  await using cluster = await repaired(store);
+  await cluster.restart('c', settingsFor(store, { keep: '30d' }));
+  cluster.seat('c').layers?.peers.topicHandlers.delete('backup-survey-digest');
+  await cluster.run(10_000);
+  assert.equal(backupOf(cluster, 'b')?.keep, '30 days');
+});
+
 test('a period that may have been meant in a longer unit is ambiguous, and no other', async () => {
   const ambiguityOf = async (backupKeep: string): Promise<boolean> => {
     const option = optionOf({ backupTo: '/backup', backupKeep } as ServeOptions) ?? assert.fail();

@@ -8,6 +8,7 @@
 // The shipper, the node that writes the backup, exchanges them with every running member, and every
 // node stores them. Each fact has a timestamp, and of two facts on one subject the later stays.
 
+import { hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Base } from '../../../backup/format.ts';
 import {
@@ -15,12 +16,14 @@ import {
   decode,
   encode,
   list,
+  nothing,
   optional,
   record,
   text,
   versioned,
   whole,
 } from '../../../base/codec.ts';
+import { isKommanderError } from '../../../base/errors.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
 import { partitionCountMax } from '../../../cluster/hash-ranges.ts';
 import { isRetired } from '../../../cluster/partition-map.ts';
@@ -28,7 +31,13 @@ import type { Timestamp } from '../../../ports/clock.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { roundTripLimits } from '../../control/index.ts';
-import { askPeers, connectedIds, type Topic } from '../../peers/index.ts';
+import {
+  callPeer,
+  connectedIds,
+  isUnknownCall,
+  type Topic,
+  tryCallPeer,
+} from '../../peers/index.ts';
 import { scheduleTurn, storeMeta } from '../../replica/index.ts';
 import { decodeMetadata, limitsOf, metaKeys, nowMs } from '../../shared/index.ts';
 import type { Continuous, MemberKeep, Repair, Survey } from '../state/backup.ts';
@@ -68,14 +77,52 @@ export const surveyTopic: Topic<Survey, Survey, Api> = {
   },
 };
 
+/** The peer RPC that asks for the digest of a member's survey. Without `backup` it has none. */
+export const surveyDigestTopic: Topic<void, string | undefined, Api> = {
+  name: 'backup-survey-digest',
+  callLimit: 'upkeep',
+  isReadOnly: true,
+  request: nothing,
+  response: optional(text),
+  answer(api) {
+    const { continuousBackup } = api.backups;
+    if (continuousBackup === undefined) return undefined;
+    // The stored survey may have the period from before a restart.
+    learn(api, continuousBackup, emptySurvey);
+    return digestOf(toldSurvey(api, continuousBackup));
+  },
+};
+
 /** Exchanges the survey with all running members. Those of earlier releases give no answer. */
 export async function surveyMembers(api: Api, continuous: Continuous): Promise<void> {
   const { control, peers } = api;
   learn(api, continuous, emptySurvey);
-  const limits = roundTripLimits({ control, limits: limitsOf(api, {}) });
-  const call = { topic: surveyTopic, request: toldSurvey(api, continuous), limits };
-  const answers = await askPeers(peers, connectedIds(peers), call);
-  for (const answer of answers.values()) learn(api, continuous, answer);
+  const request = toldSurvey(api, continuous);
+  // Repairs stay as long as their partitions, so they are sent only to a member that differs.
+  const digest = request.repairs.length > 0 ? digestOf(request) : undefined;
+  const limits = () => roundTripLimits({ control, limits: limitsOf(api, {}) });
+  const mayDiffer = (peer: NodeId): Promise<boolean> =>
+    callPeer(peers, peer, { topic: surveyDigestTopic, request: undefined, limits: limits() }).then(
+      (answer) => answer !== digest,
+      (error: unknown) => {
+        if (!isKommanderError(error)) throw error;
+        return isUnknownCall(error);
+      },
+    );
+  const exchange = async (peer: NodeId): Promise<Survey | undefined> =>
+    digest === undefined || (await mayDiffer(peer))
+      ? await tryCallPeer(peers, peer, { topic: surveyTopic, request, limits: limits() })
+      : undefined;
+  for (const answer of await Promise.all(connectedIds(peers).map(exchange)))
+    if (answer !== undefined) learn(api, continuous, answer);
+}
+
+function digestOf({ keeps, repairs }: Survey): string {
+  const sorted = {
+    keeps: keeps.toSorted((a, b) => (a.nodeId < b.nodeId ? -1 : 1)),
+    repairs: repairs.toSorted((a, b) => a.partitionId - b.partitionId),
+  };
+  return hash('sha256', encode(surveyCodec, sorted), 'base64');
 }
 
 /**
