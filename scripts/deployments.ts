@@ -3,8 +3,8 @@
 // server, and as RECIPE-blog with examples/blog.
 // The blog has a local folder for the shared file system, and MinIO for the S3 bucket.
 //
-// - Image: each `RUN`, and the resulting files, user, command and health check are real. The other
-//   instructions are simulated on the host's Debian.
+// - Image: each `RUN` but that of `apt-get`, and the resulting files, user, command and health
+//   check are real. The other instructions are simulated on the host's Debian.
 // - Compose: `docker compose config`, the read-only root, limits and signals are real. Volumes,
 //   names and published ports are simulated.
 // - Kubernetes: `kubectl`, the API server and its controllers, the user, the read-only root and the
@@ -14,7 +14,7 @@
 //
 // docs/internals/testing.md#deployment-tests lists what is not run.
 //
-// It needs Linux, root, and Debian's runc, iproute2, dnsmasq-base, openssl, curl, systemd and
+// It needs Linux, root, and Debian's runc, iproute2, dnsmasq-base, openssl, tini, curl, systemd and
 // etcd-server, with docker-compose, kubernetes-client, kubernetes-server and minio-server from
 // conda-forge. A recipe whose programs are missing is skipped.
 
@@ -27,7 +27,7 @@ import { baseDockerfile, buildImage, type Image } from '../test/deploy/image.ts'
 import { folder, passed, projectRoot, run, shell } from '../test/deploy/programs.ts';
 import { buildProject } from '../test/deploy/project.ts';
 
-const programsOfAll = ['runc', 'unshare', 'ip', 'dnsmasq', 'openssl'];
+const programsOfAll = ['runc', 'unshare', 'ip', 'dnsmasq', 'openssl', 'tini'];
 const controlPlane = ['kubectl', 'kube-apiserver', 'kube-controller-manager', 'etcd'];
 const programsOf: Readonly<Record<string, readonly string[]>> = {
   compose: ['docker-compose'],

@@ -4,6 +4,7 @@ name: kommander
 x-node: &node
   image: kommander
   pull_policy: never
+  init: true # also with another entrypoint, so that a node can end beside a volume that hangs
   restart: unless-stopped
   stop_grace_period: 30s
   # Keys and values are held in memory, and the image sizes the heap from this limit. Swapping would delay heartbeats.

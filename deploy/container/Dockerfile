@@ -1,8 +1,9 @@
-# Node.js, the libraries that it needs, and Kommander: no shell and no package manager.
+# Node.js, the libraries that it needs, an init process, and Kommander: no shell and no package manager.
 # In the installed package, or in a clone after `npm run build`:
 #   docker build -f deploy/container/Dockerfile -t kommander .
 
 FROM node:24-bookworm-slim AS build
+RUN apt-get update && apt-get install --yes --no-install-recommends tini
 WORKDIR /image/usr/local/lib/kommander
 COPY package*.json ./
 RUN npm pkg delete devDependencies scripts workspaces \
@@ -19,6 +20,7 @@ RUN rm -rf usr/local/lib/kommander/dist/.modules \
  && node --max-old-space-size-percentage=75 --eval 0 \
  && ldd /usr/local/bin/node > /tmp/libraries \
  && cp --parents --dereference /usr/local/bin/node /usr/bin/env $(grep -o '/[^ ]*' /tmp/libraries) . \
+ && cp /usr/bin/tini usr/local/bin/ \
  && ln -s ../lib/kommander/dist/server/main.js usr/local/bin/kommander \
  && mkdir etc /empty \
  && echo 'kommander:x:10001:10001::/data:/sbin/nologin' > etc/passwd \
@@ -46,5 +48,7 @@ VOLUME /data
 EXPOSE 7101 8001
 HEALTHCHECK --interval=10s --timeout=5s --start-period=5m --retries=3 \
   CMD ["node", "/usr/local/lib/kommander/health.mjs"]
-ENTRYPOINT ["kommander"]
+# Beside a volume that hangs, a node ends by a signal to itself, which process 1 cannot do.
+# With -s, tini also works below the init process of `docker run --init`.
+ENTRYPOINT ["tini", "-s", "--", "kommander"]
 CMD ["serve"]

@@ -17,6 +17,7 @@ import { copyRecipe, guideCommands, passed, run, shell } from './programs.ts';
 
 interface Service {
   readonly image: string;
+  readonly init?: boolean;
   readonly entrypoint: readonly string[] | null;
   /** Null: passed on from .env, which lacks it. */
   readonly environment: Readonly<Record<string, string | null>>;
@@ -215,7 +216,8 @@ async function up(project: Project, name: string): Promise<Container> {
   const container = startContainer({
     ...image,
     name,
-    command: service.entrypoint ?? image.command,
+    // Docker's own init process is tini too.
+    command: [...(service.init ? ['tini', '--'] : []), ...(service.entrypoint ?? image.command)],
     network: plug.network,
     environment: { ...image.environment, ...(Object.fromEntries(variables) as Environment) },
     isReadOnly: service.read_only,

@@ -105,6 +105,15 @@ test('every recipe has a memory limit, and leaves the heap to the same option of
   }
 });
 
+test('no recipe runs a node as process 1, which could not end beside a volume that hangs', () => {
+  const textOf = (name: string): string => readFileSync(fileOf(name), 'utf8');
+  assert.match(textOf('container/Dockerfile'), /^ENTRYPOINT \["tini", /m);
+  assert.match(textOf('kubernetes/program/kustomization.yaml'), / command: \[tini, /);
+  const { services } = yamlOf('compose/compose.yaml') as { services: Record<string, object> };
+  for (const service of Object.values(services))
+    assert.partialDeepStrictEqual(service, { init: true });
+});
+
 test('the option of the image gives the heap three quarters of the memory', {
   skip: lacks('Linux'),
 }, () => {

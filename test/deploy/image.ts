@@ -30,6 +30,8 @@ export interface Image {
   environment: Environment;
   directory: string;
   user: string;
+  entrypoint: readonly string[];
+  /** The entrypoint with its usual arguments. */
   command: readonly string[];
   healthCheck: readonly string[];
 }
@@ -76,7 +78,8 @@ export async function buildImage(
     else if (name === 'USER') stage.user = rest;
     else if (name === 'ENV') stage.environment = { ...stage.environment, ...variablesIn(rest) };
     else if (name === 'HEALTHCHECK') stage.healthCheck = list();
-    else if (name === 'ENTRYPOINT' || name === 'CMD') stage.command = [...stage.command, ...list()];
+    else if (name === 'ENTRYPOINT') stage.entrypoint = list();
+    else if (name === 'CMD') stage.command = [...stage.entrypoint, ...list()];
     else assert.match(name, /^(?:FROM|VOLUME|EXPOSE)$/);
   }
   return must(stage, 'a Dockerfile has a stage');
@@ -101,7 +104,8 @@ async function newStage(from: string, images: Readonly<Record<string, Image>>): 
   }
   assert.match(base, new RegExp(`^scratch$|^node:${Number.parseInt(process.versions.node, 10)}-`));
   const root = base === 'scratch' ? folder(name) : systemRoot(name);
-  return { root, environment: {}, directory: '/', user: '0:0', command: [], healthCheck: [] };
+  const commands = { entrypoint: [], command: [], healthCheck: [] };
+  return { root, environment: {}, directory: '/', user: '0:0', ...commands };
 }
 
 /** With the settings and the cache of this machine's npm, so that it uses the usual registry. */
@@ -124,6 +128,8 @@ async function baseMounts(): Promise<Mount[]> {
 }
 
 async function runStep(stage: Image, script: string, mounts: readonly Mount[]): Promise<void> {
+  // This machine's /usr must have those packages already.
+  if (script.startsWith('apt-get ')) return;
   const forNpm = Object.entries(process.env as Environment).filter(([name]) =>
     /^(?:HOME|NODE_EXTRA_CA_CERTS|npm_config_(?:registry|cache|\w+config)|\w+_proxy)$/i.test(name),
   );

@@ -80,13 +80,13 @@ async function secretVariables({ spec }: Pod): Promise<Environment> {
 export async function containerOf(pod: Pod, image: Image, plug: Plug): Promise<ContainerOptions> {
   const { metadata, spec } = pod;
   const [{ command, args, resources, securityContext, volumeMounts }] = spec.containers;
-  const [entrypoint = '', ...usualArgs] = image.command;
   assert.match(resources.limits.memory, /^\d+Gi$/);
   return {
     ...image,
     name: metadata.name,
     network: plug.network,
-    command: command ? [...command, ...(args ?? [])] : [entrypoint, ...(args ?? usualArgs)],
+    command:
+      (command ?? args) ? [...(command ?? image.entrypoint), ...(args ?? [])] : image.command,
     environment: {
       ...image.environment,
       ...(await secretVariables(pod)),

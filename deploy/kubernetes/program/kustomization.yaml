@@ -13,6 +13,6 @@ patches:
           spec:
             containers:
               - name: kommander
-                command: [node, /app/server.ts]
+                command: [tini, --, node, /app/server.ts]
                 ports:
                   - { name: web, containerPort: 3000 }
