@@ -77,6 +77,42 @@ test('a lock is kept beside more kept entries than the disks can renew', async (
   await cluster.drive(loop.run(() => recipes.close()));
 });
 
+test('a lease is renewed although other urgent writes keep their bound filled', async (t) => {
+  t.mock.method(process, 'emitWarning', () => {});
+  const cluster = await loadedCluster(t, { kind: 'map', at: 'a', costMs: 5 });
+  const { loop, lock } = must(cluster.sites[0], 'a has callers');
+  const lease = await cluster.drive(loop.run(lock));
+  const recipes = await cluster.drive(
+    cluster.on('a', async (node) => openRecipes(node, { clock: loop })),
+  );
+  // Each of them is renewed again as soon as it has its answer.
+  const keep = (_: unknown, at: number) => recipes.map('m').keepAlive(`${at}`, 1, { ttlMs: 200 });
+  await cluster.drive(loop.run(() => Promise.all(Array.from({ length: 700 }, keep))));
+  const offered = new OfferedLoad(cluster);
+  await offered.keep({ times: 2, seconds: 20 });
+  assert.equal(lease.signal.aborted, false);
+  await cluster.drive(loop.run(() => recipes.close()));
+  await offered.end();
+});
+
+test('a renewal shares no session with urgent writes that exceed their bound', async (t) => {
+  const cluster = await loadedCluster(t, { kind: 'command', at: 'a', costMs: 1 });
+  const { loop, write } = must(cluster.sites[0], 'a has callers');
+  const writeAll = (count: number, serial: number, how = {}) =>
+    Promise.all(Array.from({ length: count }, () => write(serial, how)));
+  await cluster.drive(loop.run(() => writeAll(10, 0)));
+  const bulk = loop.run(() => writeAll(6_000, 0));
+  await cluster.time.run(2_500);
+  const urgent = loop.run(() =>
+    Promise.all([writeAll(900, 1, { _isUrgent: true }), writeAll(1, 2, { _isUrgent: 'always' })]),
+  );
+  await cluster.drive(Promise.all([bulk, urgent]));
+  await cluster.time.run(1_000);
+  const { applied } = cluster;
+  assert.ok(applied.indexOf(2) < applied.lastIndexOf(0), 'the renewal has passed');
+  assert.ok(applied.lastIndexOf(1) > applied.lastIndexOf(0), 'the excess has waited');
+});
+
 test("a follower's own write outlasts a leader whose queue is full", async (t) => {
   const options = { queuedEntriesMax: 8 };
   const cluster = await loadedCluster(t, { kind: 'command', at: 'all', costMs: 30, options });
@@ -101,7 +137,11 @@ for (const at of ['a', 'b'] as const)
     const writes = () => Array.from({ length: 1_500 }, () => leader.write(0, { timeoutMs: 9_000 }));
     void leader.loop.run(() => Promise.allSettled(writes()));
     await cluster.time.run(2_000);
-    const write = (serial: string, _isUrgent: boolean | 'always', options: object = { _isUrgent }) =>
+    const write = (
+      serial: string,
+      _isUrgent: boolean | 'always',
+      options: object = { _isUrgent },
+    ) =>
       cluster.on(at, (node) => node.route('key').replicate('put', serial.padEnd(70_000), options));
     await cluster.drive(Promise.all([write('1', true), write('2', true), write('3', 'always')]));
     cluster.disk.b = 0;
