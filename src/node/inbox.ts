@@ -115,6 +115,10 @@ export function noteReachable(layers: Layers, peer: NodeId, isReachable: boolean
     return;
   }
   if (!isConnected(layers.peers, peer)) return;
-  layers.observe({ level: 'warn', name: 'peer-disconnected', fields: { peer } });
+  const isGraceful = layers.peers.table.get(peer)?.expectedAbsence === 'stop';
+  // Nodes that close together may miss each other's announcements.
+  const level = isGraceful || layers.node.state === 'closing' ? 'info' : 'warn';
+  const fields = { peer, ...(isGraceful && { isGraceful }) };
+  layers.observe({ level, name: 'peer-disconnected', fields });
   losePeer(layers.replicas, peer);
 }

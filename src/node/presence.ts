@@ -36,7 +36,7 @@ import {
 } from './control/index.ts';
 import { noteReachable, noteRefused, receiveFrame } from './inbox.ts';
 import type { Layers } from './layers.ts';
-import { noteBound, notePartOfFrame } from './peers/index.ts';
+import { isAbsenceExpected, noteBound, notePartOfFrame } from './peers/index.ts';
 import type { FirstMembers, NodeSettings } from './shared/index.ts';
 import { clusterIdOf, describeFormation, recoveredFrom } from './shared/index.ts';
 
@@ -143,6 +143,8 @@ async function listen(presence: Presence): Promise<Endpoint> {
     observer: settings.logger,
     calls: presence.calls ?? callsOnceJoined(settings, () => presence.calls),
     _directories: directoryChecks(() => presence.layers?.control),
+    _isAbsenceExpected: (peer, failure) =>
+      presence.layers !== undefined && isAbsenceExpected(presence.layers.peers, peer, failure),
     receive: (from, _lane, frame, sender) =>
       presence.layers && receiveFrame(presence.layers, from, frame, sender),
     receiving: (from, lane) =>

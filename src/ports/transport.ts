@@ -303,6 +303,8 @@ export interface TransportContext {
   readonly calls: NodeCalls;
   /** For the transports of the library alone. */
   readonly _directories?: DirectoryChecks | undefined;
+  /** For the transports of the library alone: whether this failure to reach a peer is no fault. */
+  readonly _isAbsenceExpected?: ((peer: NodeId, failure: string) => boolean) | undefined;
   /**
    * Handles a received frame. Never throws. The buffers of its entries belong to the receiver.
    *

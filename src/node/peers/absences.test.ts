@@ -1,0 +1,17 @@
+// To whom a graceful stop is announced. What peers log then is tested in
+// test/node/lifecycle/log-of-peers.test.ts.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { connect, layersOf } from '../../../test/support/layers.ts';
+import { announceStop } from './absences.ts';
+
+test('a stop is announced at once to the connected peers, and no virtual clock is waited for', async () => {
+  const { host, sent } = await layersOf();
+  connect(host, 'b');
+  assert.equal(announceStop(host.peers), undefined);
+  assert.deepEqual(
+    sent.map(({ peer, item }) => [peer, item.kind === 'call' && item.topic]),
+    [['b', 'stopping']],
+  );
+});
