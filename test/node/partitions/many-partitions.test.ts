@@ -6,7 +6,6 @@ import { test } from 'node:test';
 import { must } from '../../../src/base/assert.ts';
 import { campaignsMax, lonelyCampaignsMax } from '../../../src/node/replica/elections/campaigns.ts';
 import { transfersMax } from '../../../src/node/replica/leadership/handing-over.ts';
-import { massEventsMax } from '../../../src/node/replica/mass-events.ts';
 import { uncrowdedPartitionsMax } from '../../../src/node/replica/replicas.ts';
 import {
   electionMs,
@@ -55,7 +54,8 @@ test('campaigns are paced, a waiting caller goes first, and the log sums the ele
   const logged = cluster.seat('a').observed.filter(({ level }) => level === 'info');
   const shownCount = logged.filter(({ name }) => name === 'leader-changed').length;
   const sums = logged.filter(({ name }) => name === 'events-omitted');
-  assert.equal(shownCount, sums.length * massEventsMax);
+  assert.equal(shownCount, sums.length);
+  for (const { fields } of sums) assert.deepEqual(Object.keys(fields), ['eventName', 'count']);
   assert.equal(
     sums.reduce((sum, { fields }) => sum + Number(fields.count), shownCount),
     count + 1,

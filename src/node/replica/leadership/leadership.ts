@@ -8,7 +8,7 @@ import { type ReplicaId, Role } from '../../../raft/types.ts';
 import { isConnected } from '../../peers/index.ts';
 import type { Wait } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
-import { observeMassEvent } from '../mass-events.ts';
+import { observeLeaderChange } from '../mass-events.ts';
 import { leaderNode, replicaOf } from '../replicas.ts';
 import { heartbeatGapTicks } from '../sending/pacing.ts';
 import type { Replicas } from '../state/context.ts';
@@ -31,7 +31,7 @@ export function noteSoftState(replicas: Replicas, partition: Partition, { role }
       replicas.meters.electionsWon += 1;
       partition.leadership.electedAtMs = nowMs(replicas);
     }
-    observeMassEvent(replicas, { level: 'info', name: 'leader-changed', fields });
+    observeLeaderChange(replicas, fields);
     replicas.events.emit('leaderChanged', { partitionId: partition.id, leader, term });
   }
   if (leader === undefined) return;

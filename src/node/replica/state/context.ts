@@ -13,7 +13,7 @@ import type { AppendPause } from './appending.ts';
 import { type Comparisons, newComparisons } from './divergence.ts';
 import { newOwnStalls, type OwnStalls } from './elections.ts';
 import { type NodeLag, newNodeLag } from './lag.ts';
-import type { LastResort, LeaderSurveys, RefusedVotes, Stall } from './leadership.ts';
+import type { LastResort, LeaderLog, LeaderSurveys, RefusedVotes, Stall } from './leadership.ts';
 import type { VoterCheck } from './membership.ts';
 import { type MemoryWatch, newMemoryWatch } from './memory.ts';
 import { type NodeOutcomes, newNodeOutcomes } from './outcomes.ts';
@@ -143,6 +143,8 @@ export interface Replicas extends Shared {
   readonly voterCheck: VoterCheck;
   /** How often each event was logged in this election timeout. @owner replica/mass-events */
   readonly massEvents: Map<string, number>;
+  /** @owner replica/mass-events */
+  readonly leaderLog: LeaderLog;
   /** What the node knows while a partition that it leads waits too long for a sync or a commit. */
   readonly stall: Stall<Partition>;
   /** @owner replica/leadership */
@@ -189,6 +191,7 @@ export function newReplicas(
     lag: newNodeLag(),
     voterCheck: { dueTick: 0, hasWarned: false },
     massEvents: new Map(),
+    leaderLog: { hasLine: false, omittedCount: 0, untold: new Map() },
     stall: { conditions: new Map(), unreachedPeers: undefined, transferCounts: new Map() },
     refusedVotes: new Map(),
     lastResorts: new Map(),

@@ -129,3 +129,13 @@ export interface LastResort {
   /** It has won its own campaign, and looks for a better leader as soon as it has committed. */
   isUrgent: boolean;
 }
+
+/** What the log has said about leaders in this election timeout. @owner replica/mass-events */
+export interface LeaderLog {
+  /** Whether a change was logged as `info`. */
+  hasLine: boolean;
+  /** Changes that were logged as `debug`. */
+  omittedCount: number;
+  /** The partitions whose last change was one of those, and their leaders. */
+  readonly untold: Map<PartitionId, NodeId | undefined>;
+}
