@@ -42,20 +42,24 @@ export function failureText(failure: string): string {
   return isOfSecret ? failure.replace(/(?<=shared secret): .*/, '') : failure;
 }
 
-const hints: Partial<Record<FailureCause, string>> = {
-  'wrong-secret': '; give all nodes the same secret and security mode',
-  // TLS on only one side tells no reason.
-  'connection-dropped': '; check that both nodes have the same security mode',
+const refusalTexts: Readonly<Record<Exclude<FailureCause, 'node-down'>, string>> = {
+  'wrong-secret': 'it has another secret or security mode',
+  'node-mismatched': 'its cluster, number of partitions, address or protocol does not match',
+  'certificate-expired': 'a certificate has expired',
+  'certificate-refused': 'one side does not trust the certificate or the CA of the other',
+  'connection-dropped': 'it has another security mode, or is down behind a proxy',
 };
 
-/** For an error: the last refusal of the first of these peers that runs, but refuses this node. */
+/** For an error: the last refusal of the first of these peers that has refused this node. */
 export function refusalAmong(peers: Peers, nodeIds: readonly NodeId[]): string | undefined {
   for (const nodeId of nodeIds) {
     if (peers.table.get(nodeId)?.isConnected !== false) continue;
     const failure = peers.transport.failureOf?.(nodeId) ?? '';
     const cause = causeOfFailure(failure);
     if (cause === undefined || cause === 'node-down') continue;
-    return `the last connection to "${nodeId}" failed: ${failureText(failure)}${hints[cause] ?? ''}`;
+    const refusal = `there is no connection to "${nodeId}", because ${refusalTexts[cause]}`;
+    // The failure may name addresses, and the errors of a running cluster reach its public callers.
+    return peers.node.state === 'forming' ? `${refusal}: ${failureText(failure)}` : refusal;
   }
   return undefined;
 }

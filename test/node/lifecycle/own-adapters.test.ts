@@ -51,10 +51,14 @@ for (const [option, value, advice] of [
     await (await openNode({ ...loneOptions(), [option]: undefined })).close();
   });
 
-test('inherited options still count', async () => {
-  await using node = await openNode(
-    Object.assign(Object.create({ partitions: 2 }) as object, loneOptions()),
-  );
+test('options may be inherited getters', async () => {
+  class Options {
+    readonly #partitions = 2;
+    get partitions() {
+      return this.#partitions;
+    }
+  }
+  await using node = await openNode(Object.assign(new Options(), loneOptions()));
   assert.deepEqual(node.partitionIds(), [0, 1, 2]);
 });
 
@@ -92,7 +96,7 @@ const withOwnAuthority = async (t: TestContext, nodeId: string): Promise<Own> =>
 });
 
 const mistakes: Record<string, [(t: TestContext) => Promise<Own[]>, RegExp]> = {
-  secret: [async () => [withSecret('x'), withSecret('y')], /give all nodes the same secret/],
+  secret: [async () => [withSecret('x'), withSecret('y')], /another secret/],
   CA: [
     async (t) => [await withOwnAuthority(t, 'a'), await withOwnAuthority(t, 'b')],
     /certificate/,
@@ -118,7 +122,7 @@ async function pairOf(t: TestContext, wal = [memoryWal(), memoryWal()]) {
 function untilNamed(call: () => Promise<unknown>, cause: RegExp): Promise<unknown> {
   return until(async () => {
     const message = await call().then(() => '', String);
-    return cause.test(message.split('the last connection to "b" failed')[1] ?? '');
+    return cause.test(message.split('no connection to "b"')[1] ?? '');
   });
 }
 
@@ -145,5 +149,6 @@ test('a voter that returns with another secret is told from one that is down (sl
     ),
   );
   await open(1, withSecret('y'));
-  await untilNamed(write, /give all nodes the same secret/);
+  // The peer's own words may have addresses, which a public command must not tell its caller.
+  await untilNamed(write, /another secret or security mode\)$/);
 });
