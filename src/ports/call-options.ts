@@ -33,6 +33,7 @@ export interface ReadOptions extends WaitOptions {
 
 /**
  * Private: whether a write passes those that wait because of overload. With `true` it does so only
- * within the bound on such writes. `always` is for the renewals of leases.
+ * within the bound on such writes. `always` is for the renewals of leases, and for writers that
+ * have a bound of their own.
  */
 export type Urgency = boolean | 'always';

@@ -104,9 +104,9 @@ function commandsOf(version: number) {
     recovered: command({ key: ({ key }: Recovered) => key }, inShard(recovered)),
     confirmPlace: command({ key: byRun }, inShard(confirmPlace)),
   };
+  // A worker's concurrency bounds them, and its runs must not wait behind the starts of new ones.
   for (const name of workerCommands)
-    if (name in commands)
-      Object.assign(commands[name], { _isUrgent: name === 'renew' ? 'always' : true });
+    if (name in commands) Object.assign(commands[name], { _isUrgent: 'always' });
   return commands;
 }
 

@@ -189,7 +189,10 @@ for (const at of ['b', 'client'] as const)
     const starting = loop.run(() => Promise.all(Array.from({ length: 2_200 }, start)));
     await cluster.time.run(2_000);
     const formerCount = startedCount;
-    await cluster.drive(loop.run(() => Promise.all([review(), review()])));
+    // That is more than the bound on other urgent writes. A client would send them in turns.
+    await cluster.drive(
+      loop.run(() => Promise.all(Array.from({ length: at === 'b' ? 900 : 2 }, review))),
+    );
     const aheadCount = startedCount - formerCount;
     await cluster.drive(starting);
     assert.ok(aheadCount < 400, `${aheadCount} commands came first`);
