@@ -30,6 +30,19 @@ const workloads: Record<string, Workload> = {
       { ...light, service: 'other' },
     ],
   },
+  'another service with larger writes beside an import that grows gradually': {
+    diskBytesPerMs: 10_000,
+    sources: [
+      ...[0, 1, 2, 3].map((at) => ({
+        ...bulk,
+        name: `bulk ${at}`,
+        fromMs: 1_000 + 700 * at,
+        calls: { count: 600, concurrency: 60 },
+        bytes: 30_000,
+      })),
+      { ...light, service: 'other', calls: { perSecond: 300, seconds: 9 }, bytes: 1_000 },
+    ],
+  },
   'light calls beside an import into their partition, whose node also writes small entries': {
     seed: 5_037,
     diskBytesPerMs: 3_000,

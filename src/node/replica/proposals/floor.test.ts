@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { firstWindow, type Measurement } from '../state/window.ts';
-import { floorOf, type Surroundings } from './floor.ts';
+import { fitsFloor, floorOf, type Surroundings } from './floor.ts';
 
 const slowQuorum: Measurement = {
   latencyMs: 500,
@@ -15,33 +15,40 @@ const slowQuorum: Measurement = {
   delayMs: 250,
   isHolding: true,
 };
-const alone: Surroundings = { partitionCount: 1, attemptMs: 2_000, isDiskSaturated: false };
+const alone: Surroundings = { partitionCount: 1, attemptMs: 2_000, diskBytesPerMs: Infinity };
 
 const floorAfter = (sample: Partial<Measurement>, around: Partial<Surroundings> = {}, share = 1) =>
   floorOf({ ...firstWindow, share, last: { ...slowQuorum, ...sample } }, { ...alone, ...around });
 
-test('no latency takes the floor below 2,048 small entries', () => {
-  for (const latencyMs of [280, 5_000, 60_000])
-    assert.deepEqual(floorAfter({ latencyMs, ownBytes: 16 }), {
-      count: 2_048,
-      sentBytesMax: 131_072,
-    });
+const fits = (count: number, bytes: number, floor = floorAfter({})) =>
+  fitsFloor(floor ?? assert.fail('there is a floor'), { count, bytes });
+
+test('no latency takes the floor below 2,048 entries and 32 KiB', () => {
+  for (const latencyMs of [280, 5_000, 60_000]) {
+    const floor = floorAfter({ latencyMs, ownCount: 1 }, { diskBytesPerMs: 1 });
+    assert.equal(floor?.count, 2_048);
+    assert.deepEqual([fits(2_048, 32_768, floor), fits(2_048, 32_769, floor)], [true, false]);
+  }
 });
 
-test('large entries get up to 1 MiB, as far as the links deliver that before writes are sent again', () => {
-  assert.equal(floorAfter({}).sentBytesMax, 1_048_576);
-  assert.equal(floorAfter({ latencyMs: 3_000 }).sentBytesMax, 200_000);
+test('beyond that, it has the entries that were lately delivered in 1.5 s, up to 1 MiB', () => {
+  assert.deepEqual(
+    [fits(900, 1_048_576), fits(901, 40_000), fits(1, 1_048_577)],
+    [true, false, false],
+  );
 });
 
-test('a saturated disk gets only the small floor', () => {
-  assert.equal(floorAfter({}, { isDiskSaturated: true }).sentBytesMax, 131_072);
+test('a saturated disk gets a quarter of what it stores in 250 ms', () => {
+  const floor = floorAfter({}, { diskBytesPerMs: 4_000 });
+  assert.deepEqual([fits(1, 250_000, floor), fits(1, 250_001, floor)], [true, false]);
 });
 
 test('partitions share the floor, and each node has at least a quarter of its bytes', () => {
-  assert.deepEqual(floorAfter({}, { partitionCount: 16 }), { count: 128, sentBytesMax: 65_536 });
-  assert.deepEqual(floorAfter({}, {}, 0.01), { count: 2_048, sentBytesMax: 262_144 });
+  const ofSixteen = { count: 128, bytesMin: 2_048, bytesMax: 65_536 };
+  assert.partialDeepStrictEqual(floorAfter({}, { partitionCount: 16 }), ofSixteen);
+  assert.partialDeepStrictEqual(floorAfter({}, {}, 0.01), { count: 2_048, bytesMax: 262_144 });
 });
 
 test('there is no floor for a latency that the state machine explains', () => {
-  assert.equal(floorAfter({ applyMs: 251 }).count, 0);
+  assert.equal(floorAfter({ applyMs: 251 }), undefined);
 });
