@@ -16,7 +16,7 @@ import { type Operation, timeoutHeader } from '../client/protocol/batch.ts';
 import { parseInteger, type RouteContext } from '../net/index.ts';
 import type { HandleOptions, WriteOptions } from '../node/shared/api/calls.ts';
 import type { KommanderNode } from '../node/shared/api/node.ts';
-import { momentBefore } from '../node/shared/time/moments.ts';
+import { momentBefore } from '../time/moments.ts';
 import { systemClock } from '../time/system-clock.ts';
 import { type Caller, fullCaller } from './caller.ts';
 import { type RequestDates, type RequestTimes, sentMsOf } from './request-dates.ts';

@@ -9,8 +9,8 @@ import { KommanderError } from '../base/errors.ts';
 import { sentHeader, timeHeader } from '../client/protocol/request-dates.ts';
 import { type HttpAnswer, parseInteger, type RouteContext } from '../net/index.ts';
 import type { OwnNode } from '../node/shared/api/node.ts';
-import { type ClockReading, elapsedMs, momentOf } from '../node/shared/time/moments.ts';
 import type { Clock } from '../ports/clock.ts';
+import { type ClockReading, elapsedMs, momentOf } from '../time/moments.ts';
 
 /** A date that is off by less needs no correction: the nodes agree no better. */
 const notableErrorMs = 1_000;

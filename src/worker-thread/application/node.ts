@@ -41,11 +41,11 @@ import { factoryOf, nameOfMachine } from '../../node/shared/machine-options.ts';
 import type { NodeSettings } from '../../node/shared/options.ts';
 import type { Telemetry } from '../../node/shared/state/telemetry.ts';
 import type { Metering } from '../../node/shared/telemetry/operations.ts';
-import { momentOf } from '../../node/shared/time/moments.ts';
 import { aborted } from '../../node/shared/wait.ts';
 import type { Clock, Timestamp } from '../../ports/clock.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { LogIndex } from '../../raft/types.ts';
+import { momentOf } from '../../time/moments.ts';
 import type {
   Methods,
   ProxiedMethods,

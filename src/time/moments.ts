@@ -2,7 +2,7 @@
 // and never on another node's time of day (docs/internals/raft.md#leases-and-bounded-reads). The
 // age of a call with an idempotency key is measured in the same way.
 
-import type { Clock } from '../../../ports/clock.ts';
+import type { Clock } from '../ports/clock.ts';
 
 /** A reading of both clocks of this process. */
 export interface ClockReading {
