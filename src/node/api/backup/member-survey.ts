@@ -15,6 +15,7 @@ import {
   type Codec,
   decode,
   encode,
+  extensible,
   list,
   nothing,
   optional,
@@ -77,19 +78,23 @@ export const surveyTopic: Topic<Survey, Survey, Api> = {
   },
 };
 
+interface SurveyDigest {
+  readonly digest: string | undefined;
+}
+
 /** The peer RPC that asks for the digest of a member's survey. Without `backup` it has none. */
-export const surveyDigestTopic: Topic<void, string | undefined, Api> = {
+export const surveyDigestTopic: Topic<void, SurveyDigest, Api> = {
   name: 'backup-survey-digest',
   callLimit: 'upkeep',
   isReadOnly: true,
   request: nothing,
-  response: optional(text),
+  response: extensible<SurveyDigest>({ digest: optional(text) }, { digest: undefined }),
   answer(api) {
     const { continuousBackup } = api.backups;
-    if (continuousBackup === undefined) return undefined;
+    if (continuousBackup === undefined) return { digest: undefined };
     // The stored survey may have the period from before a restart.
     learn(api, continuousBackup, emptySurvey);
-    return digestOf(toldSurvey(api, continuousBackup));
+    return { digest: digestOf(toldSurvey(api, continuousBackup)) };
   },
 };
 
@@ -103,7 +108,7 @@ export async function surveyMembers(api: Api, continuous: Continuous): Promise<v
   const limits = () => roundTripLimits({ control, limits: limitsOf(api, {}) });
   const mayDiffer = (peer: NodeId): Promise<boolean> =>
     callPeer(peers, peer, { topic: surveyDigestTopic, request: undefined, limits: limits() }).then(
-      (answer) => answer !== digest,
+      (answer) => answer.digest !== digest,
       (error: unknown) => {
         if (!isKommanderError(error)) throw error;
         return isUnknownCall(error);
