@@ -84,6 +84,7 @@ export class DatabaseFile implements OwnStore {
     if (home?.directory === undefined || home.logIds.length === 0) return undefined;
     // Leftover files are removed only the first time, because later they may be in use.
     const isFirst = this.#setting === undefined;
+    this.#hasLookedForFile = true;
     const { files } = this.#ensureSetting();
     try {
       const leftoverPaths = [files.scratchPath, files.copyPath, files.rewritePath, files.triedPath];
@@ -109,6 +110,7 @@ export class DatabaseFile implements OwnStore {
   }
 
   #open(): Opened {
+    this.#hasLookedForFile = true;
     const setting = this.#ensureSetting();
     const { files } = setting;
     disk.makeDirectory(files);
@@ -280,7 +282,6 @@ export class DatabaseFile implements OwnStore {
 
   #ensureSetting(): open.Setting {
     const { home } = this.#instance;
-    this.#hasLookedForFile = true;
     if (this.#setting !== undefined) return this.#setting;
     home?.stores.add(this);
     this.#setting = {

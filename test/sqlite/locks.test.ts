@@ -160,6 +160,26 @@ test('a start waits for a lock that keeps the file from being read', async () =>
   await cluster.assertSound();
 });
 
+test('a start does not take a locked database for a lost one', async () => {
+  await using cluster = await opened(1, { trailingEntries: 0 });
+  await cluster.drive(cluster.node('a').checkpoint(1));
+  // While another program has the database open, its write-ahead log stays.
+  const other = cluster.lock('a', 'SELECT 1 FROM sqlite_schema');
+  await cluster.drive(cluster.book('a'));
+  await cluster.close('a');
+  other.exec('BEGIN IMMEDIATE');
+  const opening = cluster.begin('a', { stateDirectory: cluster.directoryOf('a') });
+  await cluster.run(noticedMs);
+  assert.ok(reported(cluster, 'a', 'database-locked'));
+  other.close();
+  await cluster.drive(opening);
+  assert.equal(await cluster.free('a'), 99);
+  assert.ok(
+    !reported(cluster, 'a', 'database-damaged') && !reported(cluster, 'a', 'snapshot-restored'),
+  );
+  await cluster.assertSound();
+});
+
 test('a checkpoint, a snapshot and a restore need no lock', async () => {
   await using cluster = await opened(3, { trailingEntries: 0 });
   await cluster.close('c');
