@@ -23,6 +23,7 @@ import {
   checkBuilds,
   closeStores,
   measureMemory,
+  noteLaterVoters,
   noteLogIds,
   noteStoreTrouble,
   removeLeftoverFolders,
@@ -108,6 +109,7 @@ export async function openLayers(
     // The start fails if a service's deployed code cannot work on its state, or if the disk fails
     // or is full while the states are restored.
     await runStart(layers.replicas, async () => {
+      await noteLaterVoters(layers.replicas);
       await checkBuilds(layers.replicas);
       await restoreMachines(layers);
       await removeLeftoverFolders(layers.replicas, contents.meta);

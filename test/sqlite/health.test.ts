@@ -23,8 +23,11 @@ import { inlineDisk } from '../../src/sqlite/disk.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
 import { upkeepLimits } from '../../src/sqlite/upkeep.ts';
 import { walLimits } from '../../src/sqlite/write-ahead-log.ts';
+import { virtualClock } from '../../src/testing/virtual-clock.ts';
 import { loadSqlite } from '../../src/wal/directory/node-sqlite.ts';
 import { electionMs, type NodeCluster, nodeCluster } from '../support/node-cluster.ts';
+import { sqliteReplica } from '../support/sqlite-replica.ts';
+import { until } from '../support/until.ts';
 
 const root = fs.mkdtempSync(join(tmpdir(), "kommander-health it's 100%-"));
 after(() => fs.rmSync(root, { recursive: true }));
@@ -189,6 +192,46 @@ for (const [what, change] of Object.entries<(path: string) => void>({
     await cluster.assertEqual();
   });
 
+for (const [when, change] of Object.entries<(path: string) => void>({
+  'it is opened': (path) => zero(path, 0),
+  'its log is replayed': (path) => spoilRoot(path, 'notes'),
+}))
+  for (const role of ['voter', 'learner'] as const)
+    test(`a founder whose damage shows when ${when} ${role === 'voter' ? 'is rebuilt from a later voter' : 'does not start beside a learner'} (slow)`, async () => {
+      await using cluster = nodeCluster({
+        nodes: 2,
+        firstMembers: 1,
+        settings: { stateMachine: notes },
+      });
+      const stateDirectory = fs.mkdtempSync(join(root, 'founder-'));
+      const path = join(stateDirectory, 'partition-1.sqlite');
+      const add = () => cluster.drive(cluster.node('a').service(notes).add(1));
+      await cluster.open('a', { stateDirectory });
+      await add();
+      await cluster.close('a');
+      // As after a crash, the database lacks entries from before the join.
+      const earlier = fs.readFileSync(path);
+      await cluster.open('a', { stateDirectory });
+      await add();
+      await cluster.open('b', { join: [cluster.seat('a').endpoint], joinAs: 'learner' });
+      await cluster.drive(cluster.node('b').waitForReady());
+      await cluster.drive(cluster.node('a').setMembers({ b: role }));
+      await add();
+      await cluster.crash('a');
+      for (const suffix of ['-wal', '-shm']) fs.rmSync(path + suffix, { force: true });
+      fs.writeFileSync(path, earlier);
+      change(path);
+      const opening = cluster.open('a', { stateDirectory });
+      if (role === 'learner') return await assert.rejects(opening, /no other voter has the state/);
+      await opening;
+      const { observed } = cluster.seat('a');
+      await cluster.until(
+        () => observed.some(({ name }) => name === 'replica-rebuilt'),
+        'a is rebuilt',
+      );
+      assert.equal(await add(), 4);
+    });
+
 for (const [change, isFirst] of [
   ['split', true],
   ['merge', true],
@@ -331,6 +374,26 @@ test('the only replica refuses writes while its database has no room, and so doe
   failing.mock.restore();
   await cluster.start('a');
   assert.equal(await cluster.count('a'), 80);
+});
+
+test('a database that cannot be opened again on a full disk is not taken for a lost one', async (t) => {
+  const directory = fs.mkdtempSync(join(root, 'replica-'));
+  const first = sqliteReplica(notes, directory);
+  await first.switchTo(1);
+  assert.equal(await first.machine.appliedIndex(), 1);
+  await first[Symbol.asyncDispose]();
+  const clock = virtualClock();
+  await using second = sqliteReplica(notes, directory, clock);
+  t.mock.method(loadSqlite().DatabaseSync.prototype, 'exec').mock.mockImplementationOnce(() => {
+    throw Object.assign(new Error('database or disk is full'), { errcode: 13 });
+  });
+  let index: number | undefined;
+  void Promise.resolve(second.machine.appliedIndex()).then((found) => (index = found));
+  await until(async () => {
+    await clock.run(100);
+    return index !== undefined;
+  });
+  assert.equal(index, 1);
 });
 
 test('a command that has waited for room at a start is not suspected of hanging (slow)', async (t) => {

@@ -62,7 +62,7 @@ export interface Snapshots {
   recoveredStore: RecoveredStore | undefined;
   /** No state that the machine's own store had before its last restore has a higher index. */
   formerStoreIndex: LogIndex;
-  /** If the store is lost and the log's base has no other voter: the entry that adds one. */
+  /** If the log's base had no other voter at the start: the entry that adds one, if known. */
   otherVoterIndex: LogIndex;
   /**
    * Set until the last entry of the machine's own store is known to be committed: its index as the
