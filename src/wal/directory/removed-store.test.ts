@@ -2,17 +2,35 @@
 // later start can read.
 
 import assert from 'node:assert/strict';
-import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { existsSync } from 'node:fs';
+import { mkdir, mkdtemp, rename, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { lacks } from '../../../test/support/needs.ts';
 import { batchOf, entriesFrom } from '../../../test/support/sqlite-files.ts';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import { durableEngines } from '../durable.ts';
 
 for (const [name, { wal: walIn }] of Object.entries(durableEngines)) {
+  test(`${name}: closing does not bring back a directory that was moved away`, {
+    skip: lacks('POSIX', name === 'rocksdb' && 'RocksDB'),
+  }, async (t) => {
+    const path = join(temporaryDirectory(t), 'store');
+    const wal = walIn(path);
+    await wal.open();
+    await wal.write(batchOf({ entries: entriesFrom(1, 1, 3) }, true));
+    await rename(path, `${path}.old`);
+    await wal.close().catch(() => {});
+    assert.equal(existsSync(path), false);
+    // The lock is free.
+    const moved = walIn(`${path}.old`);
+    await moved.open();
+    await moved.close();
+  });
+
   for (const isMadeAgain of [false, true]) {
     const again = isMadeAgain ? ' and made again' : '';
     test(`${name}: a store whose directory is removed${again} soon stops acknowledging writes`, {

@@ -99,7 +99,10 @@ export async function keepMarkAside(path: string, mark: BatchMark): Promise<void
   const value = encodeBatchMark(mark);
   const bytes = Buffer.concat([batchMarkKey, Uint8Array.of(value.byteLength), value]);
   try {
-    await mkdir(join(path, asideName), { recursive: true, mode: 0o700 });
+    // Not recursively: a store's directory that was removed must not come back.
+    await mkdir(join(path, asideName), { mode: 0o700 }).catch((error: unknown) => {
+      if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error;
+    });
     await writeFile(join(path, asideName, closedName), bytes, { mode: 0o600 });
   } catch (error) {
     if (!isOutOfSpace(error)) throw error;
