@@ -15,15 +15,19 @@ const nameLength = 107;
  * Takes the socket of the directory `path`. Where there are no such sockets, or they are forbidden,
  * it takes nothing.
  *
+ * @param purpose distinguishes several locks of one directory; empty for that of a log store
  * @returns the function that frees the socket; undefined if somebody else has the socket
  */
-export async function tryTakeSocket(path: string): Promise<(() => void) | undefined> {
+export async function tryTakeSocket(path: string, purpose = ''): Promise<(() => void) | undefined> {
   if (process.platform !== 'linux') return () => {};
   // While the directory is open, no other directory gets its inode number.
   const directory = openSync(path, 'r');
   const server = createServer((socket) => socket.destroy()).unref();
   try {
-    server.listen({ path: nameOf(fstatSync(directory, { bigint: true })), exclusive: true });
+    server.listen({
+      path: nameOf(fstatSync(directory, { bigint: true }), purpose),
+      exclusive: true,
+    });
     await once(server, 'listening');
   } catch (error) {
     closeSync(directory);
@@ -50,6 +54,6 @@ export async function isSocketTaken(path: string): Promise<boolean> {
   }
 }
 
-function nameOf({ dev, ino }: BigIntStats): string {
-  return `\0kommander-store-${dev}-${ino}-`.padEnd(nameLength, '-');
+function nameOf({ dev, ino }: BigIntStats, purpose = ''): string {
+  return `\0kommander-store-${dev}-${ino}-${purpose}`.padEnd(nameLength, '-');
 }

@@ -43,16 +43,17 @@ export interface WriterLock extends StoreLock {
 /**
  * Takes the lock of the store in directory `path`.
  *
+ * @param name the file of another lock, which is independent of the store's
  * @throws WAL_LOCKED another process, or another store of this process, has the lock
  * @throws DISK_FULL there is no space for the lock file
  * @throws WAL_FAILED it cannot be created or locked
  */
-export async function lockStore(path: string): Promise<WriterLock> {
+export async function lockStore(path: string, name: string = lockName): Promise<WriterLock> {
   const { DatabaseSync } = await importSqlite();
-  const file = join(path, lockName);
+  const file = join(path, name);
   // The socket is taken first, so that a second process is refused before it can steal a file lock
   // that the owner has accidentally dropped.
-  const freeSocket = await tryTakeSocket(path);
+  const freeSocket = await tryTakeSocket(path, name === lockName ? '' : name);
   if (freeSocket === undefined) throw openElsewhere(path, undefined);
   let database: DatabaseSync | undefined;
   try {

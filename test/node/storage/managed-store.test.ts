@@ -2,8 +2,16 @@
 // Slow: it opens real nodes, also in worker threads.
 
 import assert from 'node:assert/strict';
-import { cpSync, existsSync, readdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import {
+  cpSync,
+  existsSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
+import { basename, join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import { utf8Text } from '../../../src/base/bytes.ts';
@@ -99,6 +107,22 @@ test('a store that another node has open is refused, and a copy of it is not', a
     await expectKeys(node);
 });
 
+test('the node keeps no file open for each store', {
+  skip: !existsSync('/proc/self/fd'),
+}, async (t) => {
+  const { open, stateDirectory } = await loneNode(t, false);
+  await using node = await open({ stateDirectory, partitions: 20 });
+  await fill(node);
+  const paths = readdirSync('/proc/self/fd').flatMap((name) => {
+    try {
+      return readlinkSync(`/proc/self/fd/${name}`);
+    } catch {
+      return [];
+    }
+  });
+  assert.equal(paths.filter((path) => path.includes(basename(stateDirectory))).length, 2);
+});
+
 for (const worker of [false, true]) {
   test(`stores are opened, closed and deleted through a split, a merge and restarts (worker: ${worker})`, async (t) => {
     const { open, openPaths, stateDirectory } = await loneNode(t, worker);
@@ -113,14 +137,14 @@ for (const worker of [false, true]) {
     const second = await open();
     await expectKeys(second);
     await second.mergePartitions(1, 2, patient);
-    await until(() => readdirSync(stateDirectory).length === 1);
+    await until(() => !readdirSync(stateDirectory).some((name) => name.includes('-2.')));
     assert.equal(openPaths.size, 1);
     await second.close();
     // As after a crash before the deletion, and during one.
     for (const path of [folder, `${folder}-deleted`]) cpSync(copy, path, { recursive: true });
     await using third = await open();
     await expectKeys(third);
-    assert.deepEqual(readdirSync(stateDirectory), ['partition-1.store']);
+    assert.deepEqual(readdirSync(stateDirectory), ['partition-1.store', 'stores.lock']);
   });
 
   test(`the store of another log is refused and kept, and a backup fills an empty one (worker: ${worker})`, async (t) => {

@@ -16,10 +16,10 @@ import type { NodeSettings } from '../../shared/index.ts';
 import {
   claimStoreFolder,
   isForeignFolder,
-  lockStoreFolder,
   removeStoreFolder,
   storeFolderOf,
 } from './store-files.ts';
+import { lockStoreFolder } from './store-folder-lock.ts';
 import { checkStateDirectory } from './store-home.ts';
 
 /** The store is closed after this time even if a call of its machine has not ended. */
@@ -132,7 +132,7 @@ class ManagedStore {
         return await this.#openIn(this.#temporaryPath);
       }
       const { path, dataPath } = storeFolderOf(storeHome.directory, id);
-      this.#unlock = await lockStoreFolder(storeHome, id);
+      this.#unlock = await lockStoreFolder(storeHome, path);
       if (await isForeignFolder(storeHome, id))
         throw this.#failure(
           `in ${path} belongs to another log. It is from another partition or cluster, or the log was emptied or restored. Correct the option stateDirectory. If the cluster or a backup has the data, you may move that folder away instead, and start with an empty store`,

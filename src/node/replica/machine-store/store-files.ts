@@ -1,12 +1,11 @@
 // The stores in `stateDirectory`. A service has a file there, with its companions. A raw machine
 // with `openReplicaStore` has a folder: the machine gets `data` in it, and the file `owner` names
-// the log and the partition that the store belongs to. The folder is locked while it is in use.
+// the log and the partition that the store belongs to. `store-folder-lock.ts` keeps other nodes out.
 
-import { readdirSync } from 'node:fs';
+import { existsSync, readdirSync } from 'node:fs';
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { must } from '../../../base/assert.ts';
-import { isKommanderError } from '../../../base/errors.ts';
 import { isRetired } from '../../../cluster/partition-map.ts';
 import {
   parentOfCreated,
@@ -17,8 +16,8 @@ import {
 } from '../../../ports/file-system.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { type StoreHome, storeFileName } from '../../../services/instance.ts';
-import { lockStore, lockStoreForReading } from '../../../wal/directory/store-lock.ts';
 import type { Replicas } from '../state/context.ts';
+import { lockStoreFolder } from './store-folder-lock.ts';
 import { isRefusal } from './store-rule.ts';
 import { storeNoteIn } from './uncertain-store.ts';
 
@@ -41,32 +40,6 @@ export async function isForeignFolder(home: StoreHome, partitionId: PartitionId)
   return ((await ifPresent(readdir(dataPath))) ?? []).length > 0;
 }
 
-/**
- * Creates the folder if it is missing, durably, and keeps other nodes out of it. Its file `owner`
- * cannot do that, because a copy of a peer's folder is accepted.
- *
- * @returns the function that unlocks it; undefined if this runtime cannot lock files
- * @throws WAL_LOCKED
- */
-export async function lockStoreFolder(
-  home: StoreHome,
-  partitionId: PartitionId,
-): Promise<(() => void) | undefined> {
-  const { path } = folderIn(home, partitionId);
-  const created = await mkdir(path, { recursive: true, mode: 0o700 });
-  const highest = created === undefined ? path : parentOfCreated(path, created);
-  for (let at = path; at !== highest; at = dirname(at)) await syncDirectory(dirname(at));
-  const lock = await unlessUnlockable(lockStore(path));
-  return lock && (() => lock.unlock());
-}
-
-function unlessUnlockable<Lock>(locking: Promise<Lock>): Promise<Lock | undefined> {
-  return locking.catch((error: unknown) => {
-    if (isKommanderError(error, 'MISSING_DEPENDENCY')) return undefined;
-    throw error;
-  });
-}
-
 /** Creates the folder if it is missing, and makes it this log's, durably. */
 export async function claimStoreFolder(home: StoreHome, partitionId: PartitionId): Promise<void> {
   const { path, dataPath, ownerPath } = folderIn(home, partitionId);
@@ -87,12 +60,21 @@ export async function claimStoreFolder(home: StoreHome, partitionId: PartitionId
  * @throws WAL_LOCKED another node uses it
  */
 export async function removeStoreFolder(home: StoreHome, partitionId: PartitionId): Promise<void> {
-  if (home.directory === undefined || (await isForeignFolder(home, partitionId))) return;
+  if (home.removeFolder !== undefined) return home.removeFolder(partitionId);
+  if (home.directory === undefined) return;
   const { path } = folderIn(home, partitionId);
-  (await unlessUnlockable(lockStoreForReading(path)))?.unlock();
-  await removePath(path + deletedSuffix, { recursive: true });
-  await ifPresent(renamePath(path, path + deletedSuffix).then(() => syncDirectory(dirname(path))));
-  await removePath(path + deletedSuffix, { recursive: true });
+  if (!existsSync(path) && !existsSync(path + deletedSuffix)) return;
+  if (await isForeignFolder(home, partitionId)) return;
+  const unlock = await lockStoreFolder(home, path);
+  try {
+    await removePath(path + deletedSuffix, { recursive: true });
+    await ifPresent(
+      renamePath(path, path + deletedSuffix).then(() => syncDirectory(dirname(path))),
+    );
+    await removePath(path + deletedSuffix, { recursive: true });
+  } finally {
+    unlock();
+  }
 }
 
 /**
