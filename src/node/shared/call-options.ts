@@ -3,6 +3,7 @@
 
 import { KommanderError, withoutEffect } from '../../base/errors.ts';
 import { hashEnd } from '../../cluster/hash-ranges.ts';
+import type { NodeId } from '../../ports/transport.ts';
 import type { ReplicateOptions, WaitOptions } from './api/calls.ts';
 import { badArgument } from './bad-argument.ts';
 import { nowMs, type Shared } from './context.ts';
@@ -56,9 +57,13 @@ export function retryingMsOf(proposalTimeoutMs: number): number {
 export function checkOpen(shared: Shared): void {
   if (shared.node.failure !== undefined) throw withoutEffect(shared.node.failure);
   if (shared.node.state === 'forming' || shared.node.state === 'running') return;
-  throw new KommanderError('this node is closing or closed; the call had no effect', {
+  throw nodeClosed(shared.settings.nodeId);
+}
+
+export function nodeClosed(nodeId: NodeId): KommanderError {
+  return new KommanderError('this node is closing or closed; the call had no effect', {
     code: 'NODE_CLOSED',
-    details: { nodeId: shared.settings.nodeId },
+    details: { nodeId },
     mayHaveCommitted: false,
   });
 }

@@ -275,3 +275,34 @@ test('a live query follows a state in SQLite, and its migration, in a test clust
   await cluster.close();
   await ended;
 });
+
+test('a lost answer delays a live query, or the state of a subscription, by one attempt (slow)', async () => {
+  const machine = countsOf();
+  await using cluster = await opened({ nodes: 4 }, machine);
+  const removal = [{ kind: 'remove', nodeId: 'd' }] as const;
+  await cluster.drive(cluster.node('a').changeMembership(1, removal));
+  const live = follow(cluster.on('d').one.live('key'));
+  await cluster.until(() => live.items.length > 0, 'the first answer');
+  /** From the next run of the query on, `d` hears nothing for a moment. */
+  async function loseAnswerOf(work: () => unknown): Promise<void> {
+    const runCount = cluster.runs.count;
+    let untilMs: number | undefined;
+    cluster.network.dropWhen(({ to }) => {
+      if (cluster.runs.count > runCount) untilMs ??= cluster.time.monotonicMs() + 20;
+      return to === 'd' && cluster.time.monotonicMs() < (untilMs ?? 0);
+    });
+    await work();
+    await cluster.run(100);
+    assert.notEqual(untilMs, undefined);
+  }
+  await loseAnswerOf(() => cluster.add('key'));
+  assert.deepEqual(live.items, [0]);
+  await cluster.until(() => live.items.length > 1, 'the second answer', 15_000);
+
+  const options = { key: 'key', from: { query: 'one', input: 'key' } } as const;
+  const subscription = follow(cluster.node('d').subscribe(machine, options));
+  await loseAnswerOf(() => {});
+  assert.deepEqual(subscription.items, []);
+  await cluster.until(() => subscription.items.length > 0, 'the state', 15_000);
+  assert.deepEqual([live.items, subscription.items[0]?.state?.answer], [[0, 1], 1]);
+});

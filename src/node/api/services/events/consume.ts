@@ -15,6 +15,7 @@ import { instanceOf } from '../../../../services/machine.ts';
 import type { MachineRange } from '../calls/machine-keys.ts';
 import type { ServiceAccess } from '../calls/service-access.ts';
 import { runAssignment } from './assignment.ts';
+import { beginRun } from './closing.ts';
 import { type Assignment, type HandlerPool, wake } from './handler-pool.ts';
 import { Journals } from './journals.ts';
 import type { ConsumeSettings } from './subscribe-options.ts';
@@ -34,6 +35,20 @@ export interface ConsumerContext extends ConsumeSettings {
 
 /** As `EventMethods.consume`. */
 export async function consume(work: ConsumerContext): Promise<void> {
+  const { access, subscription, handler } = work;
+  const run = beginRun(access.owner, subscription.limits.signal);
+  try {
+    await runUntilAborted({
+      ...work,
+      subscription: { ...subscription, limits: { ...subscription.limits, signal: run.signal } },
+      handler: (item) => run.handle(() => handler(item)),
+    });
+  } finally {
+    await run.end();
+  }
+}
+
+async function runUntilAborted(work: ConsumerContext): Promise<void> {
   const { access } = work;
   const { limits } = work.subscription;
   const report = reporterOf(work);

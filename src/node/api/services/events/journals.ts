@@ -17,7 +17,7 @@ import { resultOf } from '../../../../services/commands/outcome.ts';
 import { type ConsumerStep, consumerCall } from '../../../../services/service/consumers.ts';
 import { callType, encodeCall } from '../../../../services/service/formats.ts';
 import { isQueryError } from '../../../../services/service/query-errors.ts';
-import type { WaitOptions } from '../../../shared/index.ts';
+import type { QueryWork, WaitOptions } from '../../../shared/index.ts';
 import { isCutOff, waited } from '../../../shared/index.ts';
 import { sendEncodedQuery, versionAt } from '../calls/encoded-queries.ts';
 import type { MachineRange } from '../calls/machine-keys.ts';
@@ -83,7 +83,7 @@ export class Journals {
     const route = access.keys.routeAt(range.fromHash);
     const call = { ...this.#callOf(query.name, query.input), caller: query.caller };
     // Only `_state` runs a query of the application, which may be slow.
-    const workLimit = query.name === '_state' && { _work: { timeoutMs: this.#limits.timeoutMs } };
+    const workLimit = query.name === '_state' && { _work: this.queryWork(true) };
     const { result, index } = await this.withRetries((limits) =>
       sendEncodedQuery(access, route, call, { ...limits, ...workLimit, consistency }),
     );
@@ -91,6 +91,12 @@ export class Journals {
     if (consistency === 'local' && index < (this.#knownIndexes.get(range.partitionId) ?? 0))
       return await this.read(range, query, 'linearizable');
     return { value: result as Value, index };
+  }
+
+  /** The limit for a query of the application, which may run for as long as all attempts. */
+  queryWork(mayBeQuick: boolean): QueryWork {
+    const { timeoutMs } = this.#limits;
+    return { timeoutMs, mayBeQuick: mayBeQuick && timeoutMs > this.access.owner.timing.attemptMs };
   }
 
   /** @throws CURSOR_GONE, TOO_MANY_CONSUMERS, MACHINE_VERSION */
@@ -184,15 +190,21 @@ export class Journals {
   async withRetries<Result>(attempt: (limits: WaitOptions) => Promise<Result>): Promise<Result> {
     const { clock, attemptMs } = this.access.owner.timing;
     const { signal } = this.#limits;
-    const deadlineMs = clock.monotonicMs() + this.#limits.timeoutMs;
-    for (;;) {
-      const restMs = Math.max(1, Math.floor(deadlineMs - clock.monotonicMs()));
+    const { timeoutMs } = this.#limits;
+    let deadlineMs = clock.monotonicMs() + timeoutMs;
+    for (let isFirst = true; ; isFirst = false) {
+      const beganMs = clock.monotonicMs();
+      const restMs = Math.max(1, Math.floor(deadlineMs - beganMs));
       try {
         return await attempt({ ...this.#limits, timeoutMs: Math.min(attemptMs, restMs) });
       } catch (error) {
         const isTransient = isKommanderError(error) && (error.retryable || error.mayHaveCommitted);
         // A result that is too large would fill the heap again and again.
         if (!isTransient || (isQueryError(error) && error.code === 'MEMORY_FULL')) throw error;
+        // The answer of a slow query may be lost, which shows only when all its time has passed.
+        const isOverdue = timeoutMs > attemptMs && clock.monotonicMs() - beganMs > timeoutMs;
+        if (isFirst && isOverdue && isKommanderError(error, 'PEER_UNAVAILABLE'))
+          deadlineMs = clock.monotonicMs() + timeoutMs;
         if (signal?.aborted || clock.monotonicMs() + retryPauseMs >= deadlineMs) throw error;
       }
       await this.pause(retryPauseMs);

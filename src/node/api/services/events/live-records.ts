@@ -9,13 +9,16 @@
 // the oldest record and have not been read yet.
 
 import { must } from '../../../../base/assert.ts';
+import { isKommanderError } from '../../../../base/errors.ts';
 import { advance, uniformSpans, update } from '../../../../base/hash-spans.ts';
-import { nextTurn } from '../../../../base/sleep.ts';
+import { partOf } from '../../../../base/parts.ts';
+import { nextTurn, pacedTurns } from '../../../../base/sleep.ts';
 import { hashRange } from '../../../../services/service/deliveries.ts';
 import type { WaitOptions } from '../../../shared/index.ts';
-import { waited } from '../../../shared/index.ts';
+import { nodeClosed, waited } from '../../../shared/index.ts';
 import type { MachineRange } from '../calls/machine-keys.ts';
 import type { ServiceAccess } from '../calls/service-access.ts';
+import { beginRun } from './closing.ts';
 import { type Cursor, formatCursor, parseCursor } from './cursor.ts';
 import { type Step, type Steps, type SubscriptionPosition, sharedItems } from './shared-reads.ts';
 import type { SubscriptionSettings } from './subscribe-options.ts';
@@ -32,8 +35,31 @@ import {
 } from './subscription.ts';
 import { type Watch, type Watching, watchFor } from './watches.ts';
 
+/** The pages that a service reads in one turn of the event loop, for example after a failover. */
+export const pagesPerTurnMax = 16;
+
 /** As `EventMethods.subscribe`. */
 export async function* itemsOf(
+  access: ServiceAccess,
+  settings: SubscriptionSettings,
+  runner: string,
+): AsyncGenerator<object, void> {
+  if (settings.consumer === undefined) return yield* readItems(access, settings, runner);
+  const run = beginRun(access.owner, settings.limits.signal);
+  try {
+    const limits = { ...settings.limits, signal: run.signal };
+    yield* readItems(access, { ...settings, limits }, runner);
+  } catch (error) {
+    const isClosed = await run.end();
+    throw isClosed && isKommanderError(error, 'ABORTED')
+      ? nodeClosed(access.owner.node.nodeId)
+      : error;
+  } finally {
+    await run.end();
+  }
+}
+
+async function* readItems(
   access: ServiceAccess,
   settings: SubscriptionSettings,
   runner: string,
@@ -90,6 +116,18 @@ async function nextRange({ access, alarms, limits }: Subscription): Promise<Mach
 }
 
 /**
+ * Like `nextRange`, this yields to the event loop. There may be thousands of subscriptions without
+ * a name, so they take turns. Consumers and holds are few, and do not wait behind them.
+ */
+function turnForPage(access: ServiceAccess): Promise<void> {
+  return partOf(access, newPace)();
+}
+
+function newPace({ owner }: ServiceAccess): () => Promise<void> {
+  return pacedTurns(owner.timing.clock, pagesPerTurnMax);
+}
+
+/**
  * Subscriptions whose positions have the same `name` will get the same items, and so can share
  * reads.
  */
@@ -112,10 +150,11 @@ function consumePage(subscription: Subscription, page: ReadPage): Step {
 }
 
 async function* pagesOfAllKeys(subscription: Subscription): AsyncGenerator<Step, never> {
-  const { alarms } = subscription;
+  const { access, alarms, limits } = subscription;
   try {
     for (;;) {
-      const range = await nextRange(subscription);
+      const range = await alarms.next(limits.signal);
+      await turnForPage(access);
       const page = await readPage(subscription, range, 'records');
       // At the journal's end, read again after the partition's next entry; otherwise at once.
       if (page?.isLast) alarms.markDueAfter(range, page.index);
@@ -177,7 +216,7 @@ async function* pagesOfOneKey(
       await journals.withRetries(restartWatch);
       journals.noteIndex(currentWatch().range.partitionId, currentWatch().index);
       for (let page: ReadPage | undefined; !page?.isLast; ) {
-        await nextTurn(access.owner.timing.clock);
+        await turnForPage(access);
         const range = must(access.keys.ranges()[0], 'a key has an owner');
         const isSameRange =
           previousWatch?.range.partitionId === range.partitionId &&

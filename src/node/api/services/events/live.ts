@@ -105,6 +105,8 @@ interface SharedQuery extends CheckedQuery {
   /** The `changeCount` when the read of `answer` began. Invariant: at most `changeCount`. */
   readCount: number;
   answer: SharedAnswer | undefined;
+  /** Whether its last read took so long that a short first attempt would be wasted. */
+  isSlow: boolean;
   /** Defined while the query runs. Aborted when the last reader leaves, to end a slow read. */
   readController: AbortController | undefined;
   watching: Watching | undefined;
@@ -270,6 +272,7 @@ class LiveQueries {
       waitingReaders: new Set<Reader>(),
       changeCount: 0,
       readCount: 0,
+      isSlow: false,
       answer: undefined,
       readController: undefined,
       watching: undefined,
@@ -309,7 +312,7 @@ class LiveQueries {
         // the service's switch to its next version is blocked. So that error is returned, not
         // thrown.
         const refusal = await journals.withRetries((limits) =>
-          this.#read(shared, limits).catch((error: unknown) => {
+          this.#read(shared, journals, limits).catch((error: unknown) => {
             if (isBlockedSwitch(error)) return error as Error;
             throw error;
           }),
@@ -324,7 +327,7 @@ class LiveQueries {
     shared.readController = undefined;
   }
 
-  async #read(shared: SharedQuery, limits: WaitOptions): Promise<void> {
+  async #read(shared: SharedQuery, journals: Journals, limits: WaitOptions): Promise<void> {
     await this.#access.keys.whenPartitionsExist(limits);
     if (shared.waitingReaders.size === 0) return;
     const onChange = (): void => {
@@ -341,13 +344,16 @@ class LiveQueries {
       // change during the read. The answer then counts as outdated, so that another read follows.
       const hasWatchFired = shared.watching === undefined;
       const readCount = hasWatchFired ? shared.changeCount - 1 : shared.changeCount;
-      const { timeoutMs, readController } = shared;
+      const { clock, attemptMs } = this.#access.owner.timing;
+      const { readController } = shared;
       const options = {
         ...limits,
-        _work: { timeoutMs },
+        _work: journals.queryWork(!shared.isSlow),
         ...(readController && { signal: readController.signal }),
       };
+      const beganMs = clock.monotonicMs();
       shared.answer = answerOf(await shared.read(options));
+      shared.isSlow = clock.monotonicMs() - beganMs > attemptMs / 2;
       shared.readCount = readCount;
     });
   }

@@ -1,0 +1,100 @@
+// Ends the consumers of a node before it closes, so that they store their progress and give up
+// their claims (leases on partitions). The other nodes then go on at once, and need not wait until
+// those claims run out. A claim stays if its handler outlasts the wait, because another node would
+// otherwise handle the same key at the same time.
+
+import { AsyncLocalStorage } from 'node:async_hooks';
+import process from 'node:process';
+import { onAbort } from '../../../../base/on-abort.ts';
+import { partOf } from '../../../../base/parts.ts';
+import { waitAtMost, waitUnless } from '../../../../base/wait-unless.ts';
+import type { Attachment } from '../../../shared/index.ts';
+import { isCutOff } from '../../../shared/index.ts';
+import type { Owner } from '../calls/typed-handles.ts';
+
+/** How long a node that closes waits for all handlers; as long as for requests to its HTTP port. */
+export const handOverMsMax = 5_000;
+
+/** One call of `consume`, or of `subscribe` with the option `consumer`. */
+export interface ConsumerRun {
+  /** Aborted by the caller's signal, and when the node begins to close. */
+  readonly signal: AbortSignal;
+  /** Calls a handler. If that closes the node, the node does not wait for this run. */
+  handle(call: () => unknown): unknown;
+  /**
+   * Called after the run's last write.
+   *
+   * @returns whether closing has ended the run. The node has then closed, so that the caller cannot
+   *   begin again on it.
+   */
+  end(): Promise<boolean>;
+}
+
+interface Runs extends Attachment {
+  /** What aborts each run, and the promise of its last write. */
+  readonly all: Map<AbortController, Promise<void>>;
+  readonly closed: Promise<void>;
+}
+
+/**
+ * The run whose handler has made the present call. Before Node.js 24, such a storage slows down
+ * every promise of the process, so there a handler that closes its node waits for `handOverMsMax`.
+ */
+const handlingRun =
+  Number.parseInt(process.versions.node, 10) >= 24
+    ? new AsyncLocalStorage<{ run: AbortController | undefined }>()
+    : undefined;
+
+export function beginRun(owner: Owner, callerSignal: AbortSignal | undefined): ConsumerRun {
+  const runs = partOf(owner, newRuns);
+  const ending = new AbortController();
+  const lastWrite = Promise.withResolvers<void>();
+  // On Node.js 22, `AbortSignal.any` would leave something on the caller's signal.
+  const release = onAbort(callerSignal, () => ending.abort(callerSignal?.reason));
+  runs.all.set(ending, lastWrite.promise);
+  owner.lifecycle.attach(runs);
+  return {
+    signal: ending.signal,
+    async handle(call) {
+      const context: { run: AbortController | undefined } = { run: ending };
+      try {
+        return await (handlingRun === undefined ? call() : handlingRun.run(context, call));
+      } finally {
+        // A timer or a connection that the handler has made keeps the context.
+        context.run = undefined;
+      }
+    },
+    async end() {
+      release();
+      lastWrite.resolve();
+      runs.all.delete(ending);
+      if (runs.all.size === 0 && !owner.lifecycle.isClosing) owner.lifecycle.detach(runs);
+      if (!ending.signal.aborted || callerSignal?.aborted) return false;
+      await runs.closed;
+      return true;
+    },
+  };
+}
+
+function newRuns({ node, timing: { clock } }: Owner): Runs {
+  const all: Runs['all'] = new Map();
+  const closed = Promise.withResolvers<void>();
+  const cannotWrite = (): boolean =>
+    isCutOff(node) || node.status({ limit: 0 }).state !== 'running';
+  return {
+    all,
+    closed: closed.promise,
+    async beforeClose() {
+      const caller = handlingRun?.getStore()?.run;
+      const lastWrites = [...all].flatMap(([run, lastWrite]) => (run === caller ? [] : lastWrite));
+      for (const run of all.keys()) run.abort();
+      if (cannotWrite()) return;
+      await waitUnless(
+        clock,
+        waitAtMost(clock, handOverMsMax, Promise.all(lastWrites)),
+        cannotWrite,
+      );
+    },
+    afterClose: () => closed.resolve(),
+  };
+}

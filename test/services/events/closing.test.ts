@@ -1,0 +1,83 @@
+// A node that closes hands its consumers over to the other nodes, within a bounded time.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { sleep } from '../../../src/base/sleep.ts';
+import { handOverMsMax } from '../../../src/node/api/services/events/closing.ts';
+import { follow } from '../../support/counters.ts';
+import { electionMs } from '../../support/node-cluster.ts';
+import { outbox } from '../../support/outbox.ts';
+
+type Cluster = Awaited<ReturnType<typeof outbox>>;
+
+const leaseMs = 30_000;
+
+/** Node `b` handles `a1`, and `a2` waits behind it. Node `c` would go on. */
+async function busyCluster(handle: (cluster: Cluster) => unknown) {
+  const cluster = await outbox({ nodes: 3 });
+  await cluster.makeLeader('a');
+  const first = cluster.consume(() => handle(cluster), { nodeId: 'b', leaseMs });
+  await cluster.run(50);
+  await cluster.send('say', ['a1', 'a2']);
+  await cluster.until(() => first.seen.length > 0, 'the first event');
+  const second = cluster.consume(() => {}, { nodeId: 'c', leaseMs });
+  return Object.assign(cluster, { first, second });
+}
+
+async function closingMs(cluster: Cluster): Promise<number> {
+  const beganMs = cluster.time.monotonicMs();
+  await cluster.drive(cluster.node('b').close(), 2 * handOverMsMax);
+  return cluster.time.monotonicMs() - beganMs;
+}
+
+test('a node that closes finishes its handlers, and another goes on at once without a repetition (slow)', async () => {
+  await using cluster = await busyCluster(({ time }) => sleep(time, 1_000));
+  await closingMs(cluster);
+  await cluster.drive(cluster.first.ended);
+  await cluster.run(electionMs);
+  assert.deepEqual([cluster.first.seen, cluster.second.seen], [['a1#1'], ['a2#1']]);
+});
+
+test('a handler that hangs delays the closing for a bounded time, and keeps its claim (slow)', async () => {
+  await using cluster = await busyCluster(() => new Promise(() => {}));
+  const ms = await closingMs(cluster);
+  assert.ok(ms >= handOverMsMax && ms < handOverMsMax + 1_000, `${ms} ms`);
+  await cluster.run(2_000);
+  assert.deepEqual(cluster.second.seen, []);
+});
+
+test('a node without a quorum does not wait for its consumers (slow)', async () => {
+  await using cluster = await busyCluster(() => new Promise(() => {}));
+  cluster.isolate(['b'], 'cut');
+  await cluster.run(10 * electionMs);
+  assert.ok((await closingMs(cluster)) < handOverMsMax / 2);
+});
+
+test('a handler that closes its node does not wait for itself (slow)', async () => {
+  let ms: number | undefined;
+  await using cluster = await busyCluster(async ({ time, node }) => {
+    const beganMs = time.monotonicMs();
+    await node('b').close();
+    ms = time.monotonicMs() - beganMs;
+  });
+  await cluster.until(() => ms !== undefined, 'the closing', 2 * handOverMsMax);
+  assert.ok((ms ?? Infinity) < handOverMsMax / 2, `${ms} ms`);
+});
+
+test('a subscription with a consumer is handed over too, and ends with NODE_CLOSED (slow)', async () => {
+  await using cluster = await outbox({ nodes: 3 });
+  await cluster.makeLeader('a');
+  const subscribe = (nodeId: string) =>
+    follow(cluster.node(nodeId).subscribe(cluster.machine, { consumer: 'mails', leaseMs }), () =>
+      sleep(cluster.time, 1_000),
+    );
+  const first = subscribe('b');
+  await cluster.run(50);
+  await cluster.send('say', ['a1', 'a2']);
+  await cluster.until(() => first.items.length > 0, 'the first event');
+  const second = subscribe('c');
+  await closingMs(cluster);
+  await cluster.run(electionMs);
+  const texts = [first, second].map(({ items }) => items.map(({ event }) => event.data));
+  assert.deepEqual([texts, first.error?.code], [[['a1'], ['a2']], 'NODE_CLOSED']);
+});
