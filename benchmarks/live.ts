@@ -2,6 +2,7 @@
 // command after the other, and measures the CPU time of each with and without readers in turn.
 //
 //   npm run bench -- live [milliseconds for each measurement, default 500]
+//   npm run bench -- live journal [MiB, default 160]: the longest turn beside a large journal
 
 import process from 'node:process';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -9,6 +10,12 @@ import { command, defineMachine, openNode, query } from '../src/index.ts';
 import { memoryNetwork } from '../src/transport/memory.ts';
 import { memoryWal } from '../src/wal/memory.ts';
 import { numberOf } from './support/arguments.ts';
+import { measureLongJournal } from './support/long-journal.ts';
+
+if (process.argv[2] === 'journal') {
+  await measureLongJournal(numberOf('MiB', process.argv[3] ?? '160', { min: 4, max: 4_096 }));
+  process.exit();
+}
 
 const measureMs = numberOf('ms', process.argv[2] ?? '500', { min: 100, max: 60_000 });
 const roundCount = 5;

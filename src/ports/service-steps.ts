@@ -2,7 +2,8 @@
 // due: timers to fire, or a switch (the migration to a later version). The leader then appends a
 // step, a log entry which every replica gives to `apply` like a command.
 
-import { type Codec, decode, list, variant, versioned, whole } from '../base/codec.ts';
+import { type Codec, choice, decode, list, variant, versioned, whole } from '../base/codec.ts';
+import { keyRoutings } from '../base/node-limits.ts';
 import type { BuildFacts } from './builds.ts';
 
 /** What a service's state machine reports to its node: its versions, features and next timer. */
@@ -65,6 +66,10 @@ export interface Agenda {
   readonly correctedBeforeMs: number;
   /** Only a service of `defineMachine` has it, if it may have events. */
   readonly journal?: JournalStage;
+  /** Only a service of `defineMachine` has it, once its journal is trimmed by sweeps. */
+  readonly _hasSweeps?: boolean;
+  /** Likewise, while its leader should append the step `sweep`. */
+  readonly _isSweepWanted?: boolean;
   /** Only the library's machines report this, while there are later versions than the state's. */
   readonly _migrations?: {
     /** For each of those versions, in ascending order. */
@@ -109,6 +114,11 @@ export type LeaderStep =
   | { readonly kind: 'keepFailedTimers' }
   /** The same, and it keeps its time. A release of generation 12 stops at this step. */
   | { readonly kind: 'orderFailedTimers' }
+  /**
+   * From now on, the journal is trimmed by sweeps, and one that is under way goes on. A release of
+   * generation 13 stops at this step.
+   */
+  | { readonly kind: 'sweep'; readonly keyRouting: (typeof keyRoutings)[number] }
   /** A `fire` becomes this when some of its timers are skipped. See also `statementLimitStep`. */
   | { readonly kind: 'fireExcept'; readonly timers: readonly number[] };
 
@@ -164,6 +174,7 @@ export const serviceStepCodec: Codec<LeaderStep> = versioned(
     fireExcept: { timers: list(whole, timersSkippedMax) },
     keepFailedTimers: {},
     orderFailedTimers: {},
+    sweep: { keyRouting: choice(keyRoutings) },
   }),
 );
 

@@ -23,8 +23,9 @@ export interface JournalBounds {
   /** Older records stay while the journal has at most this many bytes. Default: 256 KiB. */
   readonly keptBytes?: number;
   /**
-   * Beyond this, records are dropped even if they are recent or pinned by a consumer. Unsent
-   * messages have a separate limit of the same size, and are never dropped. Default: 16 MiB.
+   * Beyond this, recent records are dropped too, and so are those of a consumer that has more than
+   * this unhandled. Unsent messages have a separate limit of the same size, and are never dropped.
+   * Default: 16 MiB.
    */
   readonly bytesMax?: number;
 }

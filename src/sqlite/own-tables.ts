@@ -159,6 +159,7 @@ export class OwnTables {
   save(): void {
     this.#saveResults(this.#unsavedResults.map(withBytes));
     this.#forgetResults();
+    this.journal.noteSaved(this.summary.index);
     this.#connection.prepareInternal(ownStatements.saveSummary).run(summaryText(this.summary));
   }
 
@@ -187,7 +188,7 @@ export class OwnTables {
     this.#connection.changeHashSums = sums.map(([name]) => known.get(name) ?? 0);
     Object.assign(this.summary, stored, { logId, sums, statementLimit: stored.statementLimit });
     this.#forgetResults();
-    this.journal.forgetTally();
+    this.journal.noteRolledBack(stored.index);
     this.#failures = undefined;
     this.#timerCount = undefined;
     this.#firstTimer = undefined;
@@ -202,8 +203,8 @@ export class OwnTables {
   }
 
   /** Called after a split or merge has added or removed rows of `keyedTables`. */
-  recount(): void {
-    this.journal.recount();
+  async recount(yieldTurn: () => Promise<void>): Promise<void> {
+    await this.journal.recount(yieldTurn);
     this.#failures = undefined;
     this.#timerCount = undefined;
     this.#firstTimer = undefined;

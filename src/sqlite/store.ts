@@ -406,6 +406,7 @@ export class SqliteStore implements ServiceStore {
     this.#settledIndex = settledIndex;
     // Rewriting a large database blocks entries for long, so it is allowed only at startup.
     if (this.#isStarting) await this.#file.found()?.upkeep.shrink(Number.POSITIVE_INFINITY);
+    if (this.#isStarting) await this.#prepareTally();
     this.#isStarting = false;
     for (;;) {
       const database = await this.#file.insist(() => this.#file.attached());
@@ -497,6 +498,12 @@ export class SqliteStore implements ServiceStore {
       await disk.removeScratch(files);
     }
     await insist(() => this.#file.created().connection.check());
+    await this.#prepareTally();
+  }
+
+  async #prepareTally(): Promise<void> {
+    const database = this.#file.found();
+    await database?.own.journal.prepareTally(database.yieldTurn);
   }
 
   async *#snapshotRange(range: KeyRange): AsyncGenerator<Uint8Array> {

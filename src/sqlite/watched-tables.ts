@@ -56,9 +56,10 @@ export function watchedTables(
       },
       append: (record) => writing(() => journal.append(record)),
       recordsAfter: (position, kind) => iterating(journal.recordsAfter(position, kind)),
+      recordsOfKey: (key, after, through) => iterating(journal.recordsOfKey(key, after, through)),
       eventBytes: (after, through) => reading(() => journal.eventBytes(after, through)),
       dropThrough: (position, kind) => writing(() => journal.dropThrough(position, kind)),
-      delete: (record) => writing(() => journal.delete(record)),
+      delete: (records) => writing(() => journal.delete(records)),
       deleteMessages: (places) => writing(() => journal.deleteMessages(places)),
     },
   };

@@ -18,6 +18,7 @@ import {
 } from '../../src/services/service/formats.ts';
 import { firstHeader } from '../../src/services/service/header.ts';
 import { parseImportStep } from '../../src/services/service/imports.ts';
+import { beginSweeps } from '../../src/services/service/journal-watermarks.ts';
 import {
   decodeMessageStep,
   encodeMessageStep,
@@ -167,6 +168,12 @@ export const typedDecoders: readonly Decoder[] = [
           ...{ journalBytes: 80, resultBytes: 9, forgottenIndex: 3 },
         }),
       ),
+      Buffer.from(
+        JSON.stringify({
+          ...{ format: 4, logId: 'a', index: 7, header: sweepingHeader(), sums: [] },
+          ...{ journalBytes: 80, resultBytes: 9, forgottenIndex: 3 },
+        }),
+      ),
     ],
     decode: decodeSummary,
   }),
@@ -297,3 +304,12 @@ export const typedDecoders: readonly Decoder[] = [
     encode: jsonBytes,
   }),
 ];
+
+function sweepingHeader(): object {
+  const header = firstHeader(1);
+  beginSweeps(header.marks, 'key');
+  const unhandled = [{ name: 'mails', bytes: 80 }];
+  const sweep = { through: 1, restBytes: 80, passedBytes: 80, unhandled, isOutdated: false };
+  Object.assign(header.marks.sweeps?.event ?? {}, { sweep, excess: unhandled });
+  return header;
+}

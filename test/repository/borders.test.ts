@@ -61,7 +61,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
   supervisor: ['base', 'ports'],
   transport: ['base', 'raft/types', 'ports', 'net/index'],
   discovery: ['base', 'ports'],
-  services: ['base', 'raft/types', 'ports', 'time'],
+  services: ['base', 'raft/types', 'cluster/hash-ranges', 'ports', 'time'],
   sqlite: ['base', 'raft/types', 'ports', 'time', 'services', 'wal/directory/node-sqlite'],
   frozen: ['base', 'ports', 'services', 'sqlite/api'],
   backup: ['base', 'raft/types', 'cluster', 'ports', 'time'],

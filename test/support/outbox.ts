@@ -15,7 +15,7 @@ import { type NodeClusterOptions, nodeCluster } from './node-cluster.ts';
 export const stores = ['memory', 'SQLite'] as const;
 
 /** The key of a string is its first character. */
-function outboxOf(store: (typeof stores)[number], journal: JournalBounds) {
+export function outboxOf(store: (typeof stores)[number], journal: JournalBounds) {
   const byKey = { key: (text: string): string => text.slice(0, 1) };
   const kept: { readonly initial: () => object; readonly keyed?: true } =
     store === 'memory'

@@ -1,9 +1,10 @@
 // The journal (a service's events, refusals, and unsent or failed messages) of an in-memory state:
 // a list sorted by position. `tally` keeps totals for each kind of record.
 
-import { recordBytes } from '../service/journal.ts';
-import { JournalTally, type RecordKind } from '../service/journal-tally.ts';
+import { JournalTally, type RecordKind, recordBytes } from '../service/journal-tally.ts';
 import type { JournalRecord, JournalTable } from '../service/store.ts';
+
+type Place = Pick<JournalRecord, 'position' | 'key'>;
 
 export class JournalList implements JournalTable {
   readonly records: JournalRecord[];
@@ -15,8 +16,7 @@ export class JournalList implements JournalTable {
   }
 
   get byteCount(): number {
-    const { event, refusal, failed, message } = this.tally.bytes;
-    return event + refusal + failed + message;
+    return this.tally.byteCount;
   }
 
   append(record: JournalRecord): void {
@@ -30,6 +30,13 @@ export class JournalList implements JournalTable {
     for (let at = this.#countThrough(start); at < this.records.length; at++) {
       const record = this.records[at] as JournalRecord;
       if (kind === undefined || record.kind === kind) yield record;
+    }
+  }
+
+  *recordsOfKey(key: string, after: number, through: number): Iterable<JournalRecord> {
+    for (let at = this.#countThrough(after), end = this.#countThrough(through); at < end; at++) {
+      const record = this.records[at] as JournalRecord;
+      if (record.key === key) yield record;
     }
   }
 
@@ -47,18 +54,23 @@ export class JournalList implements JournalTable {
     this.tally.floors[kind] = position;
   }
 
-  delete({ position, key }: JournalRecord): void {
-    this.#drop(position - 1, position, (record) => record.key === key);
+  delete(places: readonly Place[]): void {
+    this.#dropListed(places, () => true);
   }
 
-  deleteMessages(messageIds: readonly Pick<JournalRecord, 'position' | 'key'>[]): void {
-    const byPosition = Map.groupBy(messageIds, ({ position }) => position);
-    const isListed = ({ kind, position, key }: JournalRecord): boolean =>
-      kind === 'message' && byPosition.get(position)?.some((it) => it.key === key) === true;
-    const positions = [...byPosition.keys()].sort((one, other) => one - other);
-    this.#drop((positions[0] ?? 1) - 1, positions.at(-1) ?? 0, isListed);
+  deleteMessages(messageIds: readonly Place[]): void {
+    this.#dropListed(messageIds, ({ kind }) => kind === 'message');
     const [first] = this.recordsAfter(0, 'message');
     if (first !== undefined) this.tally.floors.message = first.position - 1;
+  }
+
+  #dropListed(places: readonly Place[], isMeant: (record: JournalRecord) => boolean): void {
+    const byPosition = Map.groupBy(places, ({ position }) => position);
+    const isListed = (record: JournalRecord): boolean =>
+      isMeant(record) &&
+      byPosition.get(record.position)?.some((it) => it.key === record.key) === true;
+    const positions = [...byPosition.keys()].sort((one, other) => one - other);
+    this.#drop((positions[0] ?? 1) - 1, positions.at(-1) ?? 0, isListed);
   }
 
   #drop(after: number, through: number, isDropped: (record: JournalRecord) => boolean): void {

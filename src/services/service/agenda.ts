@@ -8,7 +8,7 @@ import type { Agenda, JournalStage } from '../../ports/service-steps.ts';
 import type { Replica } from './apply-entry.ts';
 import { latestCodeIds } from './code-ids.ts';
 import { workflowsKey } from './commands.ts';
-import { blockingConsumerOf, isCrowdedByRefusals } from './journal.ts';
+import { blockingConsumerOf, isCrowdedByRefusals, isSweepWanted } from './journal.ts';
 import { isJournalUpgraded } from './journal-watermarks.ts';
 import { isBlockedByOutbox } from './messages/outgoing-messages.ts';
 import { canSplit } from './store.ts';
@@ -58,6 +58,8 @@ export function agendaOf(replica: Replica): Agenda {
     dueMs: dueMs && stampMsFor(header, dueMs),
     correctedBeforeMs: correctedBeforeMs(header),
     ...(!version.isPlain && !definition.builtIn && { journal: journalStage(replica, version) }),
+    ...(header.marks.sweeps && { _hasSweeps: true }),
+    ...(!definition.builtIn && isSweepWanted(store, version) && { _isSweepWanted: true }),
     ...(currentVersion &&
       currentVersion.number < newest.number && { _migrations: migrationsOf(replica) }),
   };

@@ -4,7 +4,8 @@
 // journal's metadata, with each consumer's acknowledged positions, one for each range of key
 // hashes.
 
-import { isBlocking, journalBoundsOf, lowestPositionOf } from './journal.ts';
+import { isBlocking, journalBoundsOf } from './journal.ts';
+import { readerOf } from './journal-readers.ts';
 import { type Consumer, consumerIn, isJournalUpgraded } from './journal-watermarks.ts';
 import { failedName } from './message-formats.ts';
 import type { ServiceStore } from './store.ts';
@@ -51,17 +52,12 @@ function lagOf(
 ): Omit<Backlog, 'name' | 'failedCount'> {
   const { header, journal } = store;
   const { lastPosition } = header.marks;
-  const { lowest, isOvertaken } = lowestPositionOf(header.marks, consumer, 'event');
+  const { lowest, isOvertaken } = readerOf(header.marks, consumer, 'event');
   if (isOvertaken) return { ...noLag, fullness: 1, isOvertaken };
   const position = Math.min(lowest, lastPosition);
   const [pending] = journal.recordsAfter(position, 'event');
-  const [oldest] = pending === undefined ? [] : journal.recordsAfter(0, 'event');
-  // A consumer is usually near one end of the journal, so only the events on the shorter side of
-  // its position are summed. The total gives the other side.
-  const bytes =
-    oldest !== undefined && position - oldest.position < lastPosition - position
-      ? journal.tally.bytes.event - journal.eventBytes(oldest.position - 1, position)
-      : journal.eventBytes(position, lastPosition);
+  const later = journal.tally.laterBlocks(position);
+  const bytes = journal.eventBytes(position, later.after) + later.bytes;
   return {
     pendingSinceMs: pending?.timeMs,
     fullness: bytes / journalBoundsOf(version).bytesMax,

@@ -43,6 +43,7 @@ import {
   addConsumer,
   type Consumer,
   consumerIn,
+  forgetUnhandled,
   isJournalUpgraded,
   isListOf,
   isReadKind,
@@ -113,14 +114,16 @@ export function applyConsumerStep(context: EntryContext, step: unknown): Failure
   // message: those are stored under the pseudo-consumer `failedName`.
   const canRetry = consumer?.isHold === false || step.name === failedName;
   if (step.kind === 'open') return openConsumer(marks, step);
-  if (step.kind === 'remove') marks.consumers = marks.consumers.filter((each) => each !== consumer);
-  else if (step.kind === 'settle' && (!step.isRetried || canRetry))
+  if (step.kind === 'remove') {
+    marks.consumers = marks.consumers.filter((each) => each !== consumer);
+    forgetUnhandled(marks, step.name);
+  } else if (step.kind === 'settle' && (!step.isRetried || canRetry))
     retryOrRemoveFailed(context, step);
   else if (consumer === undefined || step.kind === 'settle')
     return cursorGone('removed', step.name);
   else if (step.kind !== 'configure') applyRunnerStep(context, consumer, step);
   else if (step.guarded !== undefined) consumer.guarded = [...new Set(step.guarded)];
-  trimJournal(store, version);
+  trimJournal(store, version, 'consumer');
   return undefined;
 }
 
@@ -177,6 +180,7 @@ function openConsumer(marks: Marks, step: ConsumerStep & { kind: 'open' }): Fail
   }
   if (existing === undefined) addConsumer(marks, { name, isHold, positions, claims: [] });
   else overlay(existing.positions, step.range, positions);
+  if (isHold) forgetUnhandled(marks, name);
   return undefined;
 }
 

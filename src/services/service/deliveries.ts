@@ -198,7 +198,7 @@ export function retryOrRemoveFailed(
   const { store } = context;
   const stored = recordAt(store, position);
   if (stored?.kind !== 'failed' || stored.name !== consumer) return;
-  store.journal.delete(stored);
+  store.journal.delete([stored]);
   if (!isRetried) return;
   const { id, record } = JSON.parse(stored.data) as Failed;
   const { kind, name, data, timeMs } = record;

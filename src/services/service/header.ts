@@ -45,10 +45,14 @@ export interface Header extends LogTime {
   code?: { readonly version: number; readonly id: string };
 }
 
-export const formatMax = 3;
+export const formatMax = 4;
 
-/** The format of a snapshot or database, so that releases with other rules for timers refuse it. */
-export function formatOf({ keepsFailedTimers, ordersFailedTimers }: Header): number {
+/**
+ * The format of a snapshot or database, so that releases with other rules for timers or for the
+ * journal refuse it.
+ */
+export function formatOf({ keepsFailedTimers, ordersFailedTimers, marks }: Header): number {
+  if (marks.sweeps) return 4;
   if (ordersFailedTimers) return 3;
   return keepsFailedTimers ? 2 : 1;
 }

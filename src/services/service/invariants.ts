@@ -6,8 +6,7 @@
 
 import { assert } from '../../base/assert.ts';
 import { FailureIndex } from './failure-index.ts';
-import { recordBytes } from './journal.ts';
-import { JournalTally, type RecordKind } from './journal-tally.ts';
+import { JournalTally, type RecordKind, recordBytes } from './journal-tally.ts';
 import { gapCountMax, isJournalUpgraded, isMarks, type Marks } from './journal-watermarks.ts';
 import { neverMs, type ServiceStore } from './store.ts';
 
@@ -69,17 +68,20 @@ function checkJournal({ header: { marks, timeMs }, journal }: CheckedStore): voi
     assert(record.timeMs <= timeMs, 'Invariant: no record is from the future');
     counted.count(record, recordBytes(record));
   }
-  let byteCount = 0;
-  for (const [kind, bytes] of Object.entries(counted.bytes)) {
-    assert(bytes === tally.bytes[kind as RecordKind], 'Invariant: the tally counts each kind');
-    byteCount += bytes;
+  for (const kind of Object.keys(counted.bytes) as RecordKind[]) {
+    assert(counted.bytes[kind] === tally.bytes[kind], 'Invariant: the tally counts each kind');
+    assert(isSame(counted.blocks[kind], tally.blocks[kind]), 'Invariant: the tally counts blocks');
   }
-  assert(byteCount === journal.byteCount, 'Invariant: the journal counts its bytes');
+  assert(counted.byteCount === journal.byteCount, 'Invariant: the journal counts its bytes');
   assert(counted.messageCount === tally.messageCount, 'Invariant: the tally counts messages');
-  const isCounted =
-    counted.failedCounts.size === tally.failedCounts.size &&
-    [...counted.failedCounts].every(([name, count]) => tally.failedCounts.get(name) === count);
-  assert(isCounted, 'Invariant: the tally counts the failed events of each consumer');
+  assert(
+    isSame(counted.failedCounts, tally.failedCounts),
+    'Invariant: the tally counts the failed events of each consumer',
+  );
+}
+
+function isSame<Key>(one: ReadonlyMap<Key, number>, other: ReadonlyMap<Key, number>): boolean {
+  return one.size === other.size && [...one].every(([key, sum]) => other.get(key) === sum);
 }
 
 function checkTimers({ timers }: CheckedStore): void {

@@ -10,10 +10,21 @@ import { assert } from '../../base/assert.ts';
  */
 export type RecordKind = 'event' | 'refusal' | 'failed' | 'message';
 
-interface Counted {
+export interface Counted {
   readonly kind: RecordKind;
   readonly name: string;
   readonly position: number;
+}
+
+/**
+ * Records are also summed by blocks of this many positions. So a backlog is measured quickly, and a
+ * search for one kind leaves out the blocks without it.
+ */
+export const blockLength = 4_096;
+
+/** What a record counts towards the bounds. */
+export function recordBytes(record: Readonly<Record<'key' | 'name' | 'data', string>>): number {
+  return 64 + record.key.length + record.name.length + record.data.length;
 }
 
 export class JournalTally {
@@ -23,18 +34,45 @@ export class JournalTally {
   readonly floors: Record<RecordKind, number> = { event: 0, refusal: 0, failed: 0, message: 0 };
   /** The records of the kind `failed`, by consumer. */
   readonly failedCounts: Map<string, number> = new Map();
+  /** The bytes by the number of their block. */
+  readonly blocks: Record<RecordKind, Map<number, number>> = {
+    event: new Map(),
+    refusal: new Map(),
+    failed: new Map(),
+    message: new Map(),
+  };
   messageCount = 0;
 
-  /** Records are added in the order of their positions. @param sign -1 removes one */
+  get byteCount(): number {
+    const { event, refusal, failed, message } = this.bytes;
+    return event + refusal + failed + message;
+  }
+
+  /** @param sign -1 removes a record */
   count({ kind, name, position }: Counted, bytes: number, sign: 1 | -1 = 1): void {
-    if (this.bytes[kind] === 0) this.floors[kind] = position - 1;
+    if (this.bytes[kind] === 0 || (sign === 1 && position <= this.floors[kind]))
+      this.floors[kind] = position - 1;
     this.bytes[kind] += sign * bytes;
     assert(this.bytes[kind] >= 0, 'Invariant: only counted records are dropped');
     if (kind === 'message') this.messageCount += sign;
-    if (kind !== 'failed') return;
-    const count = (this.failedCounts.get(name) ?? 0) + sign;
-    if (count === 0) this.failedCounts.delete(name);
-    else this.failedCounts.set(name, count);
+    addTo(this.blocks[kind], Math.floor(position / blockLength), sign * bytes);
+    if (kind === 'failed') addTo(this.failedCounts, name, sign);
+  }
+
+  /** The blocks that have records of a kind, in order, and cut to the positions above `after`. */
+  *blocksOf(kind: RecordKind, after: number): Generator<readonly [after: number, through: number]> {
+    const first = Math.floor((after + 1) / blockLength);
+    const numbers = [...this.blocks[kind].keys()].filter((block) => block >= first);
+    for (const block of numbers.sort((one, other) => one - other))
+      yield [Math.max(after, block * blockLength - 1), (block + 1) * blockLength - 1];
+  }
+
+  /** The bytes of the events in the blocks after that of `position`, and where those begin. */
+  laterBlocks(position: number): { readonly after: number; readonly bytes: number } {
+    const own = Math.floor(position / blockLength);
+    let bytes = 0;
+    for (const [block, blockBytes] of this.blocks.event) if (block > own) bytes += blockBytes;
+    return { after: (own + 1) * blockLength - 1, bytes };
   }
 
   /**
@@ -45,4 +83,10 @@ export class JournalTally {
     if (kind === undefined) return position;
     return this.bytes[kind] === 0 ? undefined : Math.max(position, this.floors[kind]);
   }
+}
+
+function addTo<Key>(sums: Map<Key, number>, key: Key, change: number): void {
+  const sum = (sums.get(key) ?? 0) + change;
+  if (sum === 0) sums.delete(key);
+  else sums.set(key, sum);
 }

@@ -26,6 +26,8 @@ import {
   uniformSpans,
   update,
 } from '../../base/hash-spans.ts';
+import { keyRoutings } from '../../base/node-limits.ts';
+import type { KeyRouting } from '../../cluster/hash-ranges.ts';
 import type { LogIndex } from '../../raft/types.ts';
 
 /** The position before the first record. In spans, 0 stands for no position. */
@@ -88,6 +90,42 @@ export interface Consumer {
   deliveries?: Deliveries;
 }
 
+/** A lower bound on the bytes of the records that a consumer has not handled. */
+export interface UnhandledBytes {
+  readonly name: string;
+  bytes: number;
+}
+
+/** A walk through the records that a journal had when it began (`journal-sweep.ts`). */
+export interface Sweep {
+  /** The position of the last record that it has dropped or passed over. */
+  through: number;
+  /** The bytes of the records that it has not reached. */
+  restBytes: number;
+  /** The bytes of those that it has passed over. */
+  passedBytes: number;
+  unhandled: UnhandledBytes[];
+  /** A consumer has changed since the sweep began. */
+  isOutdated: boolean;
+}
+
+/** How far the trimming of one kind of records is. No field is optional, to keep their order. */
+export interface Trimming {
+  /** The sweep that is under way. */
+  sweep: Sweep | null;
+  /** The growth of the journal causes no step before the records have this many bytes. */
+  dueBytes: number;
+  /** After a merge: how many more unhandled bytes than `bytesMax` a consumer may have. */
+  extraBytes: number;
+  /** The consumers that the last sweep has found with more than that. */
+  excess: UnhandledBytes[];
+}
+
+export interface Sweeps extends Record<ReadKind, Trimming> {
+  /** How the cluster hashes keys, which a state machine is not told otherwise. */
+  readonly keyRouting: KeyRouting;
+}
+
 export interface Marks {
   /** The high-water mark: no stored record is above it, and every future record will be. */
   lastPosition: number;
@@ -106,7 +144,11 @@ export interface Marks {
   leaps: PositionGap[];
   /** Ascending by name. */
   consumers: Consumer[];
+  /** Absent while the journal is trimmed as in releases up to generation 13. */
+  sweeps?: Sweeps;
 }
+
+export const readKinds: readonly ReadKind[] = ['event', 'refusal'];
 
 export const gapCountMax = 256;
 
@@ -140,6 +182,28 @@ export function isJournalUpgraded({ trimAtMs }: Marks): boolean {
 export function upgradeMarks(marks: Marks): void {
   const { trimAtMs } = marks;
   if (typeof trimAtMs === 'number') marks.trimAtMs = { event: trimAtMs, refusal: trimAtMs };
+}
+
+/** From now on, the journal is trimmed by sweeps. */
+export function beginSweeps(marks: Marks, keyRouting: KeyRouting): void {
+  upgradeMarks(marks);
+  marks.sweeps ??= freshSweeps(keyRouting, () => 0);
+}
+
+function freshSweeps(keyRouting: KeyRouting, extraBytesOf: (kind: ReadKind) => number): Sweeps {
+  const fresh = (kind: ReadKind): Trimming => {
+    return { sweep: null, dueBytes: 0, extraBytes: extraBytesOf(kind), excess: [] };
+  };
+  return { keyRouting, event: fresh('event'), refusal: fresh('refusal') };
+}
+
+/** For a consumer that is removed or begins anew: what was counted for it no longer holds. */
+export function forgetUnhandled({ sweeps }: Marks, name: string): void {
+  const isOther = (count: UnhandledBytes): boolean => count.name !== name;
+  for (const trimming of sweeps === undefined ? [] : [sweeps.event, sweeps.refusal]) {
+    trimming.excess = trimming.excess.filter(isOther);
+    if (trimming.sweep) trimming.sweep.unhandled = trimming.sweep.unhandled.filter(isOther);
+  }
 }
 
 /** The position for a record of the entry at `index`. */
@@ -206,6 +270,7 @@ export function splitMarks(
   { range, isRest }: { readonly range: SpanRange; readonly isRest: boolean },
 ): Marks {
   const { fromHash, endHash } = range;
+  const { sweeps } = marks;
   const keptRanges = isRest
     ? [
         { ...allHashes, endHash: fromHash },
@@ -232,6 +297,8 @@ export function splitMarks(
       ...(guarded && { guarded }),
       ...(deliveries && { deliveries: deliveriesWithin(deliveries, keptRanges) }),
     })),
+    // A sweep has counted the records of both parts, so each begins again.
+    ...(sweeps && { sweeps: freshSweeps(sweeps.keyRouting, (kind) => sweeps[kind].extraBytes) }),
   };
 }
 
@@ -259,6 +326,9 @@ export function mergedMarks(
   const marks = splitMarks(target, { range, isRest: true });
   const sourcePart = splitMarks(source, { range, isRest: false });
   if (isJournalUpgraded(sourcePart)) upgradeMarks(marks);
+  const sweeps = marks.sweeps ?? sourcePart.sweeps;
+  // Each side was within its limit. The next trim lowers `extraBytes` to what both have brought.
+  if (sweeps) marks.sweeps = freshSweeps(sweeps.keyRouting, () => Number.MAX_SAFE_INTEGER);
   const highest = Math.max(marks.lastPosition, sourcePart.lastPosition);
   // Both sides continue from the higher position, and the lower side's jump is recorded as a gap.
   // If neither has had a record since a restore, they also skip the lost positions now, as
@@ -325,7 +395,25 @@ export function isMarks(value: unknown): value is Marks {
     [marks.lastPosition, ...trimTimes].every(isWhole) &&
     [marks.origins, marks.droppedEvents, marks.droppedRefusals].every(isSpans) &&
     isListOf(marks.leaps, isPositionRange) &&
-    isListOf(marks.consumers, isConsumer)
+    isListOf(marks.consumers, isConsumer) &&
+    (marks.sweeps === undefined || (isJournalUpgraded(marks) && isSweeps(marks.sweeps)))
+  );
+}
+
+function isSweeps(sweeps: Sweeps): boolean {
+  const isCount = (count?: UnhandledBytes): boolean =>
+    typeof count?.name === 'string' && isWhole(count.bytes);
+  const isSweep = (sweep?: Sweep): boolean =>
+    sweep !== undefined &&
+    [sweep.through, sweep.restBytes, sweep.passedBytes].every(isWhole) &&
+    isListOf(sweep.unhandled, isCount);
+  const isTrimming = (trimming?: Trimming): boolean =>
+    isWhole(trimming?.dueBytes) &&
+    isWhole(trimming.extraBytes) &&
+    isListOf(trimming.excess, isCount) &&
+    (trimming.sweep === null || isSweep(trimming.sweep));
+  return (
+    keyRoutings.includes(sweeps?.keyRouting) && [sweeps.event, sweeps.refusal].every(isTrimming)
   );
 }
 

@@ -8,11 +8,17 @@
 // *guard* its unread records: they are then never dropped, and commands are refused instead. An
 // *upgraded* journal, one in the newer format, applies these limits to events and refusals
 // separately.
+//
+// `trim` has the rules of releases up to generation 13, by which their logs replay. A journal
+// follows those of `journal-sweep.ts` from the entry on that gives it `marks.sweeps`.
 
 import { createHash } from 'node:crypto';
 import { assert } from '../../base/assert.ts';
-import { allHashes, spansWithin, update } from '../../base/hash-spans.ts';
+import { allHashes, update } from '../../base/hash-spans.ts';
 import type { CommandEntry, JournalBounds } from '../definition.ts';
+import { readerOf } from './journal-readers.ts';
+import { backlogLimitOf, sweepJournal, sweepLimits, type TrimCause } from './journal-sweep.ts';
+import { recordBytes } from './journal-tally.ts';
 import {
   type Consumer,
   forgetGaps,
@@ -21,22 +27,13 @@ import {
   nextPosition,
   noteDropped,
   type ReadKind,
+  readKinds,
 } from './journal-watermarks.ts';
-import { resumePositionsOf } from './pages.ts';
+import { failedName } from './message-formats.ts';
 import type { JournalRecord, ServiceStore } from './store.ts';
 import type { Version } from './versions.ts';
 
 const defaultBounds = { keptMs: 60_000, keptBytes: 262_144, bytesMax: 16_777_216 } as const;
-
-/** Throttles trimming: in SQLite, checking the oldest record at each append would cost a query. */
-const trimPauseMs = 1_000;
-
-const readKinds = ['event', 'refusal'] as const;
-
-/** What a record counts towards the bounds. */
-export function recordBytes({ key, name, data }: JournalRecord): number {
-  return 64 + key.length + name.length + data.length;
-}
 
 export function addRecord(
   store: ServiceStore,
@@ -51,7 +48,7 @@ export function addRecord(
   // The first record gives the journal its id, by which a cursor from another cluster is detected.
   if (marks.origins.some(({ value }) => value === 0))
     update(marks.origins, allHashes, (origin) => origin || originOf(entry));
-  trimJournal(store, version);
+  trimJournal(store, version, 'append');
   const position = nextPosition(marks, entry.index);
   const record = { position, key, timeMs, kind, name, data };
   store.journal.append(again === undefined ? record : { ...record, again });
@@ -63,11 +60,12 @@ function originOf({ partitionId, index, timestamp }: CommandEntry): number {
 }
 
 /** Drops the oldest records, as far as the bounds and the consumers allow or demand. */
-export function trimJournal(store: ServiceStore, version: Version): void {
+export function trimJournal(store: ServiceStore, version: Version, cause: TrimCause): void {
   const { marks } = store.header;
   const { trimAtMs } = marks;
   const bounds = journalBoundsOf(version);
-  if (typeof trimAtMs === 'number') marks.trimAtMs = trim(store, bounds, { trimAtMs });
+  if (marks.sweeps) for (const kind of readKinds) sweepJournal({ store, bounds, kind }, cause);
+  else if (typeof trimAtMs === 'number') marks.trimAtMs = trim(store, bounds, { trimAtMs });
   else
     for (const kind of readKinds)
       trimAtMs[kind] = trim(store, bounds, { trimAtMs: trimAtMs[kind], kind });
@@ -110,7 +108,7 @@ function trim(
     noteDropped(marks.droppedRefusals, allHashes, lastDropped.refusal);
     forgetGaps(marks, lastDropped.event);
   }
-  return timeMs + Math.min(keptMs, trimPauseMs);
+  return timeMs + Math.min(keptMs, sweepLimits.pauseMs);
 }
 
 export function journalBoundsOf({
@@ -123,47 +121,28 @@ export function journalBoundsOf({
 
 /** Some consumer has yet to read the events above this position. */
 function heldPosition(marks: Marks): number {
-  return Math.min(...marks.consumers.map((it) => lowestPositionOf(marks, it, 'event').lowest));
-}
-
-/**
- * A consumer retains the records above `lowest`. Hash ranges in which unread records were already
- * dropped do not count; they set `isOvertaken`.
- */
-export function lowestPositionOf(
-  marks: Marks,
-  { positions }: Consumer,
-  kind: ReadKind,
-): { readonly lowest: number; readonly isOvertaken: boolean } {
-  let [lowest, isOvertaken] = [Number.POSITIVE_INFINITY, false];
-  for (const { value, ...range } of spansWithin(positions)) {
-    if (value === 0) continue;
-    const start = resumePositionsOf(marks, {
-      range,
-      positions,
-      from: 'first',
-      refusals: kind === 'refusal',
-    });
-    // A string is the reason why the consumer cannot resume in this range.
-    if (typeof start === 'string') isOvertaken = true;
-    else lowest = Math.min(lowest, start.lowest);
-  }
-  return { lowest, isOvertaken };
+  return Math.min(...marks.consumers.map((it) => readerOf(marks, it, 'event').lowest));
 }
 
 /** For the sake of this consumer, no record of the kind above this position is dropped. */
 function guardedPosition(marks: Marks, consumer: Consumer, kind: ReadKind | undefined): number {
   if (kind === undefined || !consumer.guarded?.includes(kind)) return Number.POSITIVE_INFINITY;
-  return lowestPositionOf(marks, consumer, kind).lowest;
+  return readerOf(marks, consumer, kind).lowest;
 }
 
 /** Whether the records that a consumer guards fill the journal. */
 export function isBlocking(store: ServiceStore, version: Version, consumer: Consumer): boolean {
   const { header, journal } = store;
   for (const kind of consumer.guarded ?? []) {
-    if (journal.tally.bytes[kind] <= journalBoundsOf(version).bytesMax) continue;
+    const trimming = header.marks.sweeps?.[kind];
+    const { bytesMax } = journalBoundsOf(version);
+    const limit = trimming ? backlogLimitOf(trimming, bytesMax) : bytesMax;
+    if (journal.tally.bytes[kind] <= limit) continue;
+    if (trimming?.excess.some(({ name, bytes }) => name === consumer.name && bytes > limit))
+      return true;
+    const { lowest, highest } = readerOf(header.marks, consumer, kind);
     const [oldest] = journal.recordsAfter(0, kind);
-    if (oldest && oldest.position > guardedPosition(header.marks, consumer, kind)) return true;
+    if (oldest && oldest.position > (trimming ? highest : lowest)) return true;
   }
   return false;
 }
@@ -185,4 +164,20 @@ export function blockingConsumerOf(store: ServiceStore, version: Version): Consu
 export function isCrowdedByRefusals({ journal }: ServiceStore, version: Version): boolean {
   const crowdingBytes = journalBoundsOf(version).bytesMax / 16;
   return journal.byteCount > crowdingBytes && journal.tally.bytes.refusal > crowdingBytes;
+}
+
+/**
+ * Whether the leader should append an entry that trims. That is so while a sweep is under way, and
+ * if a journal should begin to sweep. Beginning prevents a downgrade, so it waits until the earlier
+ * rules could soon do harm: by a long trim, at the limit, in a merge, or after a retry.
+ */
+export function isSweepWanted({ header, journal }: ServiceStore, version: Version): boolean {
+  const { sweeps } = header.marks;
+  if (sweeps !== undefined) return readKinds.some((kind) => sweeps[kind].sweep !== null);
+  if (journal.byteCount === 0) return false;
+  const largeBytes = Math.min(journalBoundsOf(version).bytesMax, defaultBounds.bytesMax) / 8;
+  if (!isJournalUpgraded(header.marks)) return journal.byteCount > largeBytes;
+  const { bytes, failedCounts } = journal.tally;
+  const hasDeadLetters = failedCounts.size > Number(failedCounts.has(failedName));
+  return hasDeadLetters || bytes.event + bytes.refusal > largeBytes;
 }

@@ -27,7 +27,12 @@ import {
 } from './journal-watermarks.ts';
 import type { JournalRecord, ServiceStore } from './store.ts';
 
-const pageLimits = { countMax: 512, lengthMax: 262_144 } as const;
+const pageLimits = {
+  countMax: 512,
+  lengthMax: 262_144,
+  /** The positions that a page of one key covers. The store skips other keys without parsing. */
+  keySpanMax: 4_096,
+} as const;
 
 /** Where reading starts for the hashes that have no position yet. */
 export const beginnings = ['first', 'oldest', 'now'] as const;
@@ -113,16 +118,24 @@ export function pageOf({ header, journal }: ServiceStore, given: unknown): Page 
   const start = isForeign ? 'foreign' : resumePositionsOf(marks, { ...request, positions });
   if (typeof start === 'string') return start;
   const records: JournalRecord[] = [];
-  let [through, scannedCount, textLength, isLast] = [start.lowest, 0, 0, !isProbe];
-  for (const record of isProbe ? [] : journal.recordsAfter(start.lowest)) {
+  const { key } = request;
+  const end = Math.min(
+    marks.lastPosition,
+    key === undefined ? Infinity : start.lowest + pageLimits.keySpanMax,
+  );
+  const scanned =
+    key === undefined
+      ? journal.recordsAfter(start.lowest)
+      : journal.recordsOfKey(key, start.lowest, end);
+  let [through, scannedCount, textLength, isWhole] = [start.lowest, 0, 0, !isProbe];
+  for (const record of isProbe ? [] : scanned) {
     const isFull = scannedCount >= pageLimits.countMax || textLength >= pageLimits.lengthMax;
-    isLast = !isFull || record.position === through;
-    if (!isLast) break;
+    isWhole = !isFull || record.position === through;
+    if (!isWhole) break;
     [through, scannedCount] = [record.position, scannedCount + 1];
     if (record.kind !== 'event' && !(record.kind === 'refusal' && refusals)) continue;
     // A retry of a failed record (`again`) goes only to the consumer for which it failed.
     if (record.again !== undefined && record.again.consumer !== consumer?.name) continue;
-    if (request.key !== undefined && record.key !== request.key) continue;
     records.push(record);
     textLength += record.key.length + record.data.length;
   }
@@ -132,8 +145,8 @@ export function pageOf({ header, journal }: ServiceStore, given: unknown): Page 
     origins: restrictedTo(marks.origins, range),
     leaps: marks.leaps.flatMap((gap) => clippedToHashes(gap, range)),
     records,
-    through: isLast ? marks.lastPosition : through,
-    isLast,
+    through: isWhole ? end : through,
+    isLast: isWhole && end === marks.lastPosition,
     claims: hasAllPositions ? consumer?.claims : undefined,
     deliveries: consumer?.deliveries,
     timeMs,

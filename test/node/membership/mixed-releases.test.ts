@@ -113,6 +113,7 @@ test('the status names the generation of each node, and who holds each feature b
       'snapshotWindows bcde',
       'admission bcde',
       'timerOrder bcde',
+      'journalSweeps bcde',
     ],
   );
 });
@@ -141,6 +142,7 @@ test('the status names every feature whose first use would end the way back', as
       'workflows5',
       'failedTimers',
       'timerOrder',
+      'journalSweeps',
     ],
   );
 });
@@ -275,6 +277,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'workflows5 c:hold',
     'failedTimers c:hold',
     'timerOrder c:hold',
+    'journalSweeps c:hold',
   ]);
   assert.deepEqual([status.wayBack.generation, status.nodes[2]?.holdGeneration], [1, 1]);
 
@@ -305,6 +308,7 @@ test('the hold of one node refuses every feature that would end the way back, un
     'workflows5 c:hold',
     'failedTimers c:hold',
     'timerOrder c:hold',
+    'journalSweeps c:hold',
   ]);
 });
 

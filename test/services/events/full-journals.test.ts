@@ -49,6 +49,7 @@ for (const store of stores) {
     const all = texts(41);
     await cluster.send('say', all);
     await assert.rejects(drive(say('a')), { code: 'STATE_FULL', message: /"mails"/ });
+    await cluster.run(50);
     const index = cluster.lastIndex();
     await cluster.run(1_000);
     assert.equal(cluster.lastIndex(), index);

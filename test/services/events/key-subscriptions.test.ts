@@ -3,6 +3,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { SubscribeOptions } from '../../../src/index.ts';
+import { pagesPerTurnMax } from '../../../src/node/api/services/events/live-records.ts';
+import { JournalList } from '../../../src/services/memory/journal-list.ts';
 import { counted, countersOf, follow, keys, opened, tally } from '../../support/counters.ts';
 
 const counters = countersOf();
@@ -113,4 +115,40 @@ test('subscribers that share their pages have their own items, pace and end', as
   assert.deepEqual(tally(quick.items), counted(1, 4));
   assert.deepEqual([first.value, ...rest.items], quick.items);
   assert.notEqual(rest.items.at(-1)?.event, quick.items.at(-1)?.event);
+});
+
+test('subscriptions that catch up take turns, and each reads past other keys in few pages (slow)', async (t) => {
+  const roomy = countersOf({ keptBytes: 2 ** 24 });
+  await using cluster = await opened(roomy, { nodes: 1 });
+  const node = cluster.node('a');
+  const { add, flood } = node.service(roomy);
+  const readers = Array.from({ length: 10 * pagesPerTurnMax }, (_, at) => `reader ${at}`);
+  for (let round = 0; round < 3; round++) await cluster.drive(flood('other'));
+  await cluster.drive(Promise.all(readers.map((key) => add(key))));
+
+  let turn = 0;
+  const defer = cluster.time.defer.bind(cluster.time);
+  t.mock.method(cluster.time, 'defer', (callback: () => void) =>
+    defer(() => {
+      turn += 1;
+      callback();
+    }),
+  );
+  const spans: number[] = [];
+  const { recordsOfKey } = JournalList.prototype;
+  const pageCounts = new Map<number, number>();
+  t.mock.method(
+    JournalList.prototype,
+    'recordsOfKey',
+    function* (this: JournalList, ...given: [string, number, number]) {
+      pageCounts.set(turn, (pageCounts.get(turn) ?? 0) + 1);
+      spans.push(given[2] - given[1]);
+      yield* recordsOfKey.apply(this, given);
+    },
+  );
+  const followed = readers.map((key) => follow(node.subscribe(roomy, { key })));
+  await cluster.until(() => followed.every(({ items }) => items.length > 0), 'their events');
+  assert.equal(Math.max(...spans), 4_096);
+  assert.ok(spans.length <= 3 * readers.length, `${spans.length} pages`);
+  assert.ok(Math.max(...pageCounts.values()) <= pagesPerTurnMax, [...pageCounts].join(' '));
 });

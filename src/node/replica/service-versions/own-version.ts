@@ -16,6 +16,7 @@ import {
   noteFailedTimersKept,
   noteGatedVersion,
   noteImportsUsed,
+  noteJournalSweeps,
   noteJournalUpgraded,
   noteServicesUsed,
   noteWorkflowsVersion,
@@ -92,6 +93,7 @@ export function noteVersion(replicas: Replicas, partition: Partition, agenda: Ag
   };
   partition.versionState.facts = agenda;
   if (agenda.journal === 'upgraded') noteJournalUpgraded(replicas.peers);
+  if (agenda._hasSweeps) noteJournalSweeps(replicas.peers);
   if (agenda._keepsFailedTimers)
     noteFailedTimersKept(replicas.peers, agenda._ordersFailedTimers === true);
   if (agenda.isWorkflows) noteWorkflowsVersion(replicas.peers, agenda.version);

@@ -5,7 +5,8 @@
 //
 // `serviceSteps` has three collections of the partitions that this node leads. Those in
 // `changedPartitions` must be asked for their agenda again. `agendas` has the last agenda of those
-// that have timers. Those in `busyPartitions` are being asked, or have a step under way.
+// that have timers, or wait for a feature. Those in `busyPartitions` are being asked, or have a
+// step under way.
 
 import type { Agenda } from '../../../../ports/service-steps.ts';
 import { Role } from '../../../../raft/types.ts';
@@ -49,7 +50,8 @@ export function tickServiceSteps(replicas: Replicas): void {
   const timeMs = timeMsOf(replicas);
   for (const [partition, agenda] of agendas) {
     if (!mayAppendSteps(replicas, partition)) agendas.delete(partition);
-    else if (isStepDue(replicas, agenda, timeMs)) changedPartitions.add(partition);
+    else if (isStepDue(replicas, agenda, timeMs) || isSweepDue(replicas, agenda))
+      changedPartitions.add(partition);
   }
   for (const partition of changedPartitions) {
     if (!mayAppendSteps(replicas, partition)) changedPartitions.delete(partition);
@@ -58,8 +60,8 @@ export function tickServiceSteps(replicas: Replicas): void {
 }
 
 /**
- * Fires timers until none is due. One step is under way at a time, so other writes come between
- * the steps. It never rejects: the next tick tries again.
+ * Fires timers and trims the journal until nothing is due. One step is under way at a time, so
+ * other writes come between the steps. It never rejects: the next tick tries again.
  */
 async function fireDueTimers(replicas: Replicas, partition: Partition): Promise<void> {
   const { changedPartitions, agendas, busyPartitions } = replicas.serviceSteps;
@@ -78,10 +80,16 @@ async function fireDueTimers(replicas: Replicas, partition: Partition): Promise<
       if (replicas.cluster.genesis.isReadOnly) return;
       if (agenda.journal === 'wanted' && isFeatureAvailable(replicas.peers, 'journals'))
         await submitStep(replicas, partition, { kind: 'journal', version: agenda.version });
-      const isOrderWanted = agenda._ordersFailedTimers === 'wanted';
-      if (agenda.dueMs === undefined && !isOrderWanted) agendas.delete(partition);
+      const mayBecomeDue = agenda._ordersFailedTimers === 'wanted' || agenda._isSweepWanted;
+      if (agenda.dueMs === undefined && !mayBecomeDue) agendas.delete(partition);
       else agendas.set(partition, agenda);
-      if (!isStepDue(replicas, agenda, timeMsOf(replicas))) return;
+      const { keyRouting } = replicas.cluster.map;
+      const isSweeping = isSweepDue(replicas, agenda);
+      if (isSweeping) await submitStep(replicas, partition, { kind: 'sweep', keyRouting });
+      if (!isStepDue(replicas, agenda, timeMsOf(replicas))) {
+        if (isSweeping) continue;
+        return;
+      }
       // This rules out a downgrade, so it waits until a timer is due or has failed.
       const kind = dueKeeping(replicas, partition);
       if (kind !== undefined) await submitStep(replicas, partition, { kind });
@@ -103,6 +111,10 @@ function isStepDue({ peers }: Replicas, agenda: Agenda, timeMs: number): boolean
   const { dueMs, correctedBeforeMs, _ordersFailedTimers } = agenda;
   if (_ordersFailedTimers === 'wanted' && isFeatureAvailable(peers, 'timerOrder')) return true;
   return dueMs !== undefined && (dueMs <= timeMs || timeMs < correctedBeforeMs);
+}
+
+function isSweepDue({ peers }: Replicas, { _isSweepWanted, _hasSweeps }: Agenda): boolean {
+  return _isSweepWanted === true && (_hasSweeps ?? isFeatureAvailable(peers, 'journalSweeps'));
 }
 
 /** No later entry of this leader has an earlier time. */

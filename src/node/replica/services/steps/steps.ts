@@ -48,7 +48,7 @@ export function submitStep(
     };
     submitProposal(replicas, partition, new Proposal([payload], handling));
     // The writes in the queue wait for this step.
-    const isAwaited = step.kind !== 'fire' && step.kind !== 'switch';
+    const isAwaited = step.kind !== 'fire' && step.kind !== 'switch' && step.kind !== 'sweep';
     if (isAwaited || blocksWritesForDryRun(partition)) moveLastProposalToFront(partition);
   });
 }
