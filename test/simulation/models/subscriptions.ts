@@ -1,6 +1,7 @@
 // Subscriptions to a service whose events count 1, 2, 3, … for each key. Subscribers keep their
 // cursors outside the cluster, are slow, give up and go on at other nodes, and every node runs the
-// same two named consumers.
+// same two named consumers, live queries, and subscriptions of one key. At the end, a node closes
+// while it handles an event.
 
 import { isKommanderError } from '../../../src/base/errors.ts';
 import {
@@ -13,10 +14,13 @@ import {
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import { type Database, sqlite } from '../../../src/sqlite/index.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
+import { checkHandOver } from './support/hand-over.ts';
 import { clearFailed, type Hooks, hookCounters, runHooks, unsettledOf } from './support/hooks.ts';
 import { type Model, type ModelProcess, type ModelRun, within } from './support/model.ts';
 import { answerOf } from './support/model-run.ts';
+import { Retention, retentionCounters } from './support/retention.ts';
 import { serviceParts } from './support/service-model.ts';
+import { checkPresent, runViewers, type Viewers, viewerCounters } from './support/viewers.ts';
 
 const counters = {
   events: 'events that subscribers with a cursor got',
@@ -26,6 +30,9 @@ const counters = {
   consumed: 'events that the named consumer got',
   repeated: 'events that it got again',
   ...hookCounters,
+  ...viewerCounters,
+  ...retentionCounters,
+  handedOver: 'events that another node took over from one that closed',
   sqlite: 'runs with the state in SQLite',
 } as const;
 type Run = ModelRun<keyof typeof counters>;
@@ -84,10 +91,14 @@ function countsOf<State extends object>(keeping: Keeping<State>, journal: Journa
         { combine: (parts: (readonly [string, number])[][]) => parts.flat() },
         (state: State) => keeping.all(state),
       ),
+      one: query(
+        { key: (key: string) => key },
+        (state: State, key) => new Map(keeping.all(state)).get(key) ?? 0,
+      ),
     },
   });
 }
-type Counts = ReturnType<typeof countsOf<object>>;
+export type Counts = ReturnType<typeof countsOf<object>>;
 
 /** What a subscriber stores in one transaction. */
 interface Subscriber {
@@ -108,6 +119,7 @@ interface World {
   readonly consumed: Map<string, number>;
   isConsumerGone: boolean;
   readonly hooks: Hooks;
+  readonly retention: Retention;
 }
 
 const keyCount = 12;
@@ -124,13 +136,17 @@ export const model: Model<StateMachine, keyof typeof counters> = {
       { keptMs: 0, keptBytes: roomy, bytesMax: roomy },
       { keptMs: 0, keptBytes: 0, bytesMax: roomy },
       { keptMs: 200, keptBytes: 512, bytesMax: 2_048 },
+      { keptMs: 0, keptBytes: 0, bytesMax: 8_192 },
     ]);
     const isInSqlite = run.random.below(3) === 0;
     if (isInSqlite) run.count('sqlite');
     const service = countsOf<object>(isInSqlite ? inSqlite : inMemory, journal);
     const whenFull = oneOf(run.random, ['drop', 'refuse'] as const);
     const mayDrop = journal.bytesMax < roomy;
-    const hooks = { run, service, whenFull, keys: new Map(), mayDrop, isGone: false };
+    const retention = new Retention(run, journal.bytesMax);
+    const hooks = { run, service, whenFull, retention, keys: new Map(), mayDrop, isGone: false };
+    const viewers: Viewers = { run, service, mayDrop: journal.keptBytes < roomy, all: new Map() };
+    const finished = Promise.withResolvers<void>();
     const world: World = {
       run,
       service,
@@ -138,6 +154,7 @@ export const model: Model<StateMachine, keyof typeof counters> = {
       consumed: new Map(),
       isConsumerGone: false,
       hooks,
+      retention,
     };
     const subscribers = [
       subscriberOf('first'),
@@ -147,10 +164,14 @@ export const model: Model<StateMachine, keyof typeof counters> = {
     const denied: number[] = [];
     let serial = 0;
     return {
-      ...serviceParts(() => service),
+      ...serviceParts(() => () => retention.watch(service())),
       async actor(process) {
         const { over } = process;
-        await Promise.all([consume(world, process, over), runHooks(hooks, process, over)]);
+        await Promise.all([
+          consume(world, process, over),
+          runHooks(hooks, process, over),
+          runViewers(viewers, process, finished.promise),
+        ]);
       },
       async client(client) {
         const { random } = client;
@@ -170,7 +191,13 @@ export const model: Model<StateMachine, keyof typeof counters> = {
       },
       async finish(processes) {
         const members = processes.filter(({ node }) => node.status().state === 'running');
-        await checkEnd(world, members, subscribers);
+        try {
+          await checkPresent(viewers, members).finally(finished.resolve);
+          await checkEnd(world, members, subscribers);
+          await checkHandOver(run, service, members);
+        } finally {
+          retention.restoreLimits();
+        }
         const [first] = subscribers;
         const missed = denied.filter((each) => first?.from === 'first' && !first.refused.has(each));
         run.check(missed.length === 0, 'A subscriber gets every refusal', () => missed.join());
@@ -238,7 +265,7 @@ async function follow(
 }
 
 async function consume(world: World, process: ModelProcess, end: Promise<unknown>): Promise<void> {
-  const { run, service, journal, consumed } = world;
+  const { run, service, journal, consumed, retention } = world;
   const ending = new AbortController();
   void end.then(() => ending.abort());
   const options = { consumer: 'mails', from: 'oldest', leaseMs, signal: ending.signal } as const;
@@ -256,7 +283,7 @@ async function consume(world: World, process: ModelProcess, end: Promise<unknown
     } catch (error) {
       if (!isKommanderError(error)) throw error;
       if (isKommanderError(error, 'CURSOR_GONE')) {
-        const mayDrop = journal.bytesMax < roomy;
+        const mayDrop = retention.hasExceeded('mails');
         run.check(mayDrop && error.details.reason === 'dropped', keptRule, () => error.message);
         world.isConsumerGone = true;
       }

@@ -5,6 +5,7 @@ import { isKommanderError } from '../../../../src/base/errors.ts';
 import type { KommanderNode } from '../../../../src/index.ts';
 import { oneOf } from '../../../../src/testing/simulation/plan/options.ts';
 import type { ModelProcess, ModelRun } from './model.ts';
+import type { Retention } from './retention.ts';
 
 export const hookCounters = {
   attempts: 'further attempts of the consumer with a handler',
@@ -32,6 +33,7 @@ export interface Hooks {
   readonly run: ModelRun<keyof typeof hookCounters>;
   readonly service: Counting;
   readonly whenFull: 'drop' | 'refuse';
+  readonly retention: Retention;
   readonly keys: Map<string, KeyHistory>;
   /** Whether the journal may still drop its events. */
   mayDrop: boolean;
@@ -73,6 +75,8 @@ export async function runHooks(
     if (attempt > 1) run.count('attempts');
     if (hooks.mayDrop && whenFull === 'refuse') await noteGuarded(hooks, node);
     if (random.below(8) === 0) await process.sleep(oneOf(random, [1, 30, 400]));
+    // This handler outlasts splits and merges, while the other keys fill the journal.
+    if (key === run.key(0) && count % 16 === 3) await process.sleep(3_000);
     if (count % 17 === 0 || (count % 5 === 0 && attempt === 1)) throw new Error('rejected');
     history.settled.add(count);
   }
@@ -97,6 +101,8 @@ export async function runHooks(
       'A consumer that has commands refused loses no event',
       () => error.message,
     );
+    const rule = 'A consumer loses an event only if its unhandled events exceed the journal';
+    run.check(hooks.retention.hasExceeded(consumer), rule, () => error.message);
     hooks.isGone = true;
   }
 }
