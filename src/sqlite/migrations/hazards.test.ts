@@ -11,7 +11,8 @@ function failsOn(rows: string, sql: string): boolean {
   const { raw } = connection;
   try {
     raw.exec(`PRAGMA foreign_keys = OFF; CREATE TABLE p (id INTEGER PRIMARY KEY);
-      CREATE TABLE t (a, b, p REFERENCES p); CREATE INDEX old ON t (p); ${rows}`);
+      CREATE TABLE t (a, b, p REFERENCES p); CREATE INDEX old ON t (p);
+      CREATE TABLE s (rename TEXT, "drop" TEXT) STRICT; ${rows}`);
     raw.exec(sql);
     return raw.prepare('PRAGMA foreign_key_check').all().length > 0;
   } catch {
@@ -21,7 +22,8 @@ function failsOn(rows: string, sql: string): boolean {
   }
 }
 
-const rows = "INSERT INTO p VALUES (1); INSERT INTO t VALUES ('{', NULL, 1), ('{', NULL, 1)";
+const rows = `INSERT INTO p VALUES (1); INSERT INTO t VALUES ('{', NULL, 1), ('{', NULL, 1);
+  INSERT INTO s VALUES (NULL, 'two')`;
 
 for (const sql of [
   'CREATE UNIQUE INDEX i ON t (a)',
@@ -36,6 +38,11 @@ for (const sql of [
   'ALTER TABLE t ADD c CHECK (b IS NOT NULL)',
   'ALTER TABLE t ADD c AS (a) STORED',
   'ALTER TABLE t ADD c DEFAULT 7 REFERENCES p',
+  "ALTER TABLE s ADD c INTEGER DEFAULT 'none'",
+  'ALTER TABLE s ADD COLUMN c INT DEFAULT 1.5',
+  "ALTER TABLE s ADD c BLOB DEFAULT ''",
+  'ALTER TABLE t ADD c NOT NULL DEFAULT +NULL',
+  `CREATE INDEX i ON s (rename) WHERE "drop" LIKE 'a' ESCAPE "drop"`,
   'DROP TABLE p',
   'UPDATE t SET p = 7',
   'DELETE FROM p',
@@ -45,6 +52,11 @@ for (const sql of [
   'CREATE TRIGGER r AFTER INSERT ON t BEGIN DELETE FROM p; END',
   'ALTER TABLE t ADD c REFERENCES p (id)',
   'ALTER TABLE `t` ADD `c` integer DEFAULT -1 NOT NULL',
+  'ALTER TABLE s ADD c INTEGER NOT NULL DEFAULT false',
+  "ALTER TABLE main.s ADD COLUMN c TEXT NOT NULL DEFAULT ''",
+  'ALTER TABLE s ADD c REAL NOT NULL DEFAULT 0.5',
+  "ALTER TABLE s ADD c BLOB NOT NULL DEFAULT x''",
+  'ALTER TABLE main.t RENAME TO u',
   'ALTER TABLE t RENAME a TO c',
   'ALTER TABLE t DROP b',
   'DROP INDEX old',
@@ -53,5 +65,20 @@ for (const sql of [
   test(`the judgement agrees with SQLite: ${sql}`, () => {
     assert.equal(failsOn('', sql), false);
     assert.equal(statementsOf(sql).some(canFailOnRows), failsOn(rows, sql));
+  });
+}
+
+// Not every version of SQLite that the tests run with has these.
+for (const sql of [
+  'ALTER TABLE t ALTER b SET NOT NULL',
+  'ALTER TABLE s ALTER COLUMN rename SET NOT NULL',
+  'ALTER TABLE rename ALTER rename SET NOT NULL',
+  'ALTER TABLE main."drop" ALTER b SET NOT NULL',
+  'ALTER TABLE t ADD CHECK (b IS NOT NULL)',
+  'ALTER TABLE t ADD CONSTRAINT c UNIQUE (a)',
+  'ALTER TABLE t MODIFY a INTEGER',
+]) {
+  test(`a form that is not known to be harmless can fail: ${sql}`, () => {
+    assert.equal(statementsOf(sql).some(canFailOnRows), true);
   });
 }
