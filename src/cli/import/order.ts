@@ -9,6 +9,7 @@ import { KommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
 import { sizeText } from '../../base/wording.ts';
 import type { TableShape } from '../../http/operators/services/imports.ts';
+import { turnJournalOff } from '../../sqlite/no-journal.ts';
 import { loadSqlite, sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
 import { sqlValueOf } from '../sql-values.ts';
 import type { Row } from './cells.ts';
@@ -88,7 +89,8 @@ async function store(
   rows: AsyncIterable<SizedRow>,
   references: References,
 ): Promise<void> {
-  database.exec(`PRAGMA journal_mode = OFF; PRAGMA cache_size = -32768; BEGIN;
+  turnJournalOff(database);
+  database.exec(`PRAGMA cache_size = -32768; BEGIN;
     CREATE TABLE rows (id INTEGER PRIMARY KEY, head, count, bytes, line, json);
     CREATE INDEX groups ON rows (head) WHERE head IS NOT NULL;
     CREATE TABLE waits (parent, child, PRIMARY KEY (parent, child)) WITHOUT ROWID`);
