@@ -68,6 +68,22 @@ export class Changes {
     );
   }
 
+  /** Whether a row of a table may have a value in this ordinary column that it had not before. */
+  maySet(table: string, column: string): boolean {
+    this.#followTriggers();
+    const side = { table, columns: [column] };
+    return (
+      this.isRenamed(table) ||
+      (this.isRenamed(column) && this.mayAffect(table)) ||
+      this.#changesOf(table).some((each) => each.isInserted || this.#updates(each, side))
+    );
+  }
+
+  /** Whether a table or a column has lost or got this name. */
+  isRenamed(name: string): boolean {
+    return [...this.#aliases.keys()].some((each) => this.#isSameName(each, name));
+  }
+
   /** Whether a table of this name was dropped or renamed. Another may have the name now. */
   hasRemoved(table: string): boolean {
     return this.#removedTables.has(normalizedName(table));

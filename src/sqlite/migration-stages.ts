@@ -8,7 +8,7 @@ import { failedAfter, prefixWithFile } from '../base/migration-files.ts';
 import { reasonOf } from '../services/commands/thrown.ts';
 import type { Sources } from '../services/service/store.ts';
 import type { Database } from './api.ts';
-import type { Connection } from './connection.ts';
+import { type Connection, rowsOf } from './connection.ts';
 import { databaseOf } from './database.ts';
 import { Changes } from './migration-changes.ts';
 import { shownSql } from './sql.ts';
@@ -20,6 +20,10 @@ export interface Check {
   readonly sql: string;
   /** What it looks at, for the status of an upgrade. */
   readonly subject: string;
+  /**
+   * For a query with any number of rows: gets the column `text` of each. `problemOf` then gets none.
+   */
+  readonly visit?: (text: string) => void;
   problemOf(rows: readonly CheckedRow[]): string | undefined;
 }
 
@@ -32,7 +36,8 @@ export interface Stage {
   readonly changes: Changes;
   /** Reads what one of the checks needs to know of the state before the step. */
   readonly precheck?: Check | undefined;
-  checks(): readonly Check[];
+  /** Each is taken only when the one before it has passed. */
+  checks(): Iterable<Check>;
 }
 
 export const temporaryCheck: Check = {
@@ -72,7 +77,12 @@ export function runStages(
     for (const stage of stages) {
       const { step, changes } = stage;
       const runCheck = (check: Check): void => {
-        const read = (): CheckedRow[] => connection.raw.prepare(check.sql).all();
+        const read = (): CheckedRow[] => {
+          const statement = connection.raw.prepare(check.sql);
+          if (check.visit === undefined) return statement.all();
+          for (const { text } of rowsOf(statement)) check.visit(text as string);
+          return [];
+        };
         const problem = check.problemOf(connection.attempt(check.sql, read));
         if (problem !== undefined) throw failedAfter(step, problem);
       };
@@ -82,7 +92,7 @@ export function runStages(
       connection.runInScope({ role: 'migration', sources, changes }, () =>
         typeof step === 'string' ? database.exec(step) : step(database),
       );
-      stage.checks().forEach(runCheck);
+      for (const check of stage.checks()) runCheck(check);
     }
   } catch (cause) {
     const sql = notesOf(cause).statement;

@@ -73,10 +73,7 @@ function hasFailedTimers({ store }: Replica): boolean {
 function migrationsOf({ versions, store }: Replica): NonNullable<Agenda['_migrations']> {
   const laterVersions = migrationPathFrom(versions, store.header.version);
   const kinds = laterVersions.map((each) => store.migrationKindOf(each));
-  const canFail = laterVersions.map(
-    (each, at) =>
-      dropsCommand(each) || (kinds[at] !== 'none' && (store.canMigrationFail?.(each) ?? true)),
-  );
+  const canFail = laterVersions.map((each) => dropsCommand(each) || store.canMigrationFail(each));
   return { kinds, canFail, step: store.migrationStep };
 }
 

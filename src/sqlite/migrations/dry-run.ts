@@ -2,42 +2,48 @@
 // succeed. The SQL runs in a child process, to which `remote` is the connection.
 //
 // Usually it runs on a copy of the database, while entries continue to be applied. In two cases it
-// runs on the database itself, in a transaction that is rolled back, and entries wait: if there is
-// no space for a copy, and in the last dry run before the real migration (`isLast`), for which the
-// writes wait anyway.
+// runs on the database itself, in a transaction that is rolled back, and entries wait: if space is
+// short, and in the last dry run before the real migration (`isLast`), for which the writes wait
+// anyway.
 
 import { removeFile } from '../files.ts';
 import { isFull } from '../health.ts';
-import type { OpenDatabase } from '../open-database.ts';
 import { ownStatements } from '../own-tables.ts';
-import { stagesOf } from '../schema.ts';
+import { type DryRunChecks, dryRunStages } from './dry-run-checks.ts';
 import { inPlace, type Job } from './in-place.ts';
 import type { MigrationSeed } from './remote.ts';
 
 /** @throws what the migration throws, a `ProcessFailure`, or the reason of the signal */
-export async function dryRunInProcess(job: Job, isLast: boolean): Promise<void> {
+export async function dryRunInProcess(
+  job: Job,
+  checks: DryRunChecks,
+  isLast: boolean,
+): Promise<void> {
   const { database } = job;
   // The seed decides `'now'` and `random()`. A dry run has no log entry, so it gets a dummy.
   const entry = { partitionId: 0, index: 0, term: 0, timestamp: 0 };
   const seed = { entry, timeMs: database.own.summary.header.timeMs };
-  if (!isLast && database.log.hasSpaceForCopies() && (await tryOnCopy(job, seed))) return;
+  if (!isLast && database.log.hasSpaceForCopies() && (await tryOnCopy(job, checks, seed))) return;
   // `log` is SQLite's write-ahead log. If the dry run fills the disk, the checkpoint that frees its
   // space must have little to copy.
   await database.log.checkpoint();
   // `runExternalWrite` makes entries and WAL checkpoints wait while the child process writes.
   await database.log.runExternalWrite(() =>
-    inPlace(job, seed, (remote) => remote.runStages(dryRunStages(database, job), job.onStep)),
+    inPlace(job, seed, (remote) =>
+      remote.runStages(dryRunStages(checks, { isCopy: false }), job.onStep),
+    ),
   );
 }
 
-/** @returns false if the disk was full */
-async function tryOnCopy(job: Job, seed: MigrationSeed): Promise<boolean> {
+/** @returns false if the disk was full, or the copy does not show whether the switch will fit */
+async function tryOnCopy(job: Job, checks: DryRunChecks, seed: MigrationSeed): Promise<boolean> {
   const { database, withRemote, onStep } = job;
   const { files, log } = database;
   let hasSpace = true;
   const work = async (): Promise<void> => {
     await removeFile(files, files.triedPath);
     await withRemote(async (remote) => {
+      const stages = dryRunStages(checks, { isCopy: true });
       try {
         await log.runRead(async () => {
           await remote.open(files.path, seed, true);
@@ -47,13 +53,9 @@ async function tryOnCopy(job: Job, seed: MigrationSeed): Promise<boolean> {
           await remote.close();
         });
         await remote.open(files.triedPath, seed);
-        await remote.exec([
-          'PRAGMA journal_mode = OFF',
-          'PRAGMA synchronous = OFF',
-          'BEGIN',
-          ownStatements.resetCounters,
-        ]);
-        await remote.runStages(dryRunStages(database, job), onStep);
+        await remote.turnJournalOff();
+        await remote.exec(['PRAGMA synchronous = OFF', 'BEGIN', ownStatements.resetCounters]);
+        await remote.runStages(stages, onStep);
         await remote.close();
       } catch (error) {
         hasSpace = !isFull(error, files);
@@ -73,9 +75,5 @@ async function tryOnCopy(job: Job, seed: MigrationSeed): Promise<boolean> {
   } catch (error) {
     if (hasSpace) throw error;
   }
-  return hasSpace;
-}
-
-function dryRunStages({ versions }: OpenDatabase, { span }: Job): ReturnType<typeof stagesOf> {
-  return stagesOf(versions, { ...span, isDryRun: true });
+  return hasSpace && (checks.space === undefined || checks.space.need !== undefined);
 }

@@ -23,9 +23,10 @@ import {
   serviceStepCodec,
   serviceStepType,
 } from '../../ports/service-steps.ts';
-import type { CommittedEntry } from '../../ports/state-machine.ts';
+import type { CommittedEntry, KeyRange } from '../../ports/state-machine.ts';
 import type { Instance } from '../../services/instance.ts';
 import { runAndReportIfSlow } from '../../services/service/blocked-loop.ts';
+import { isPartial } from '../../services/service/stranded-rows.ts';
 import {
   lastNumberOf,
   type Version,
@@ -40,9 +41,12 @@ import { ProcessFailure, processObstacle } from '../processes/sql-process.ts';
 import type { Span } from '../schema.ts';
 import { statementsOf } from '../sql.ts';
 import { dryRunInProcess } from './dry-run.ts';
+import { type DryRunChecks, dryRunStages } from './dry-run-checks.ts';
 import { canFailOnRows } from './hazards.ts';
 import type { Job } from './in-place.ts';
+import { KeyCheck, mayRekeyRows } from './key-check.ts';
 import { type RemoteConnection, withRemote } from './remote.ts';
+import { type PassedNeeds, passedNeedsOf, SpaceCheck } from './space-check.ts';
 import { MigrationTiming } from './step-durations.ts';
 import { type StandIn, switchRemotely } from './switch.ts';
 
@@ -101,7 +105,9 @@ export class Migrator {
   canFail(version: Version): boolean {
     const { migrate = '' } = version.definition;
     if (typeof migrate !== 'string') return true;
-    const canFail = this.#canFail.get(version) ?? statementsOf(migrate).some(canFailOnRows);
+    const judge = (statements = statementsOf(migrate)): boolean =>
+      statements.some(canFailOnRows) || mayRekeyRows(this.#versions, version, statements);
+    const canFail = this.#canFail.get(version) ?? judge();
     this.#canFail.set(version, canFail);
     return canFail;
   }
@@ -109,25 +115,40 @@ export class Migrator {
   /**
    * Tries the migration to version `to`. Entries may be applied meanwhile, except in the last dry
    * run before the switch (`isLast`).
-   * @throws what the switch would throw; PARTITION_BUSY if the database is locked, or has changed
+   * @param range the partition's keys
+   * @throws what the switch would throw, or that it would strand rows or fill the disk;
+   *   PARTITION_BUSY if the database is locked, or has changed
    */
-  async tryVersion(to: number, isLast = false): Promise<void> {
+  async tryVersion(to: number, isLast = false, range?: KeyRange): Promise<void> {
     const database = await this.#file.attached();
     const span = { from: database?.own.summary.header.version ?? 0, to };
     if (database === undefined || span.from === 0 || span.from >= to) return;
-    // Empty migrations need no dry run: the schemas were compared when the version was defined.
-    if (this.#kindsOf(span).every((kind) => kind === 'none')) return;
+    this.forgetNeed();
+    const isEmpty = this.#kindsOf(span).every((kind) => kind === 'none');
+    const keys = isPartial(range) ? new KeyCheck(database, span, range) : undefined;
+    const space = database.files.isKept ? new SpaceCheck(database, this.#passedNeeds()) : undefined;
+    const checks = { versions: this.#versions, span, keys, space };
     const dryRun = new AbortController();
     this.#dryRun = dryRun;
     // The result is worthless if the database was replaced or has switched meanwhile.
     const isOvertaken = (): boolean =>
       database !== this.#file.found() || database.own.summary.header.version !== span.from;
     try {
-      const isDone = await this.#runInProcess(span, dryRun.signal, (job) => {
+      const attempt = (job: Job): Promise<void> => {
         if (isOvertaken()) throw databaseChangedError();
-        return dryRunInProcess(job, isLast);
-      });
-      if (!isDone) await this.#tryInline(database, to);
+        return dryRunInProcess(job, checks, isLast);
+      };
+      // Empty migrations need not run: the schemas were compared when the version was defined.
+      if (isEmpty) await keys?.readUnchanged();
+      else if (!(await this.#runInProcess(span, dryRun.signal, attempt)))
+        await this.#tryInline(database, checks);
+      await keys?.judge();
+      if (space?.need !== undefined)
+        this.#passedNeeds().set(this.#instance.partitionId ?? 0, {
+          ...space.need,
+          ...span,
+          database,
+        });
     } catch (error) {
       if (isOvertaken()) throw databaseChangedError();
       if (isLocked(error))
@@ -137,6 +158,15 @@ export class Migrator {
       this.#file.noteIfDamage(error);
       throw error;
     }
+  }
+
+  /** The space that the last dry run has found is no longer held against other partitions. */
+  forgetNeed(): void {
+    this.#passedNeeds().delete(this.#instance.partitionId ?? 0);
+  }
+
+  #passedNeeds(): PassedNeeds {
+    return passedNeedsOf(this.#instance.home ?? this);
   }
 
   /**
@@ -258,7 +288,8 @@ export class Migrator {
     this.#instance.observe?.({ level: 'warn', name: 'migration-without-process', fields });
   }
 
-  async #tryInline(database: Opened, to: number): Promise<void> {
+  async #tryInline(database: Opened, checks: DryRunChecks): Promise<void> {
+    const { to } = checks.span;
     const { connection, log } = database;
     // The write-ahead log sets `writePause` while this connection must not write.
     while (log.writePause !== undefined) await log.writePause;
@@ -267,12 +298,13 @@ export class Migrator {
     if (connection.raw.isTransaction) throw databaseChangedError();
     try {
       runAndReportIfSlow(this.#instance, { kind: 'migration', name: String(to) }, () =>
-        tryVersion(database, to),
+        tryVersion(database, to, dryRunStages(checks, { isCopy: false })),
       );
     } catch (error) {
       this.#file.noteFailure(connection);
-      if (connection.failure === undefined) log.noteRollback();
       throw error;
+    } finally {
+      if (connection.failure === undefined) log.noteRollback();
     }
   }
 

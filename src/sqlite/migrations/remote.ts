@@ -22,6 +22,8 @@ export const remoteLimits = {
   /** SQLite sorts in files, so only huge values need more than the cache. */
   residentBytesMax: 4_294_967_296,
   cacheKib: 65_536,
+  /** A batch of rows ends with the one that reaches this length. */
+  batchCharsMax: 65_536,
   /**
    * How long an idle process waits for the next migration, which is usually that of the next
    * partition.
@@ -64,6 +66,11 @@ export class RemoteConnection {
       `PRAGMA cache_size = -${remoteLimits.cacheKib}`,
       'PRAGMA foreign_keys = OFF',
     ]);
+  }
+
+  /** For a database that is thrown away: after a failure or a rollback, it is damaged. */
+  async turnJournalOff(): Promise<void> {
+    await this.#ask({ kind: 'turnJournalOff' });
   }
 
   /** Rolls back an open transaction. */
@@ -126,9 +133,20 @@ export class RemoteConnection {
     }
   }
 
-  async #check({ sql, problemOf }: Omit<Check, 'subject'>, stage?: Stage): Promise<void> {
-    const problem = problemOf(await this.#ask({ kind: 'all', sql }).catch(failedIn(sql)));
+  async #check({ sql, visit, problemOf }: Omit<Check, 'subject'>, stage?: Stage): Promise<void> {
+    const reading = visit === undefined ? this.#ask({ kind: 'all', sql }) : this.#visit(sql, visit);
+    const problem = problemOf(await reading.catch(failedIn(sql)));
     if (problem !== undefined) throw failedAfter(stage?.step, problem);
+  }
+
+  /** Fetches the rows in batches, so that neither the heap nor a turn has to take them all. */
+  async #visit(sql: string, visit: (text: string) => void): Promise<readonly CheckedRow[]> {
+    await this.#ask({ kind: 'iterate', sql });
+    for (;;) {
+      const rows = await this.#ask({ kind: 'next', charsMax: remoteLimits.batchCharsMax });
+      if (rows.length === 0) return [];
+      for (const { text } of rows) visit(text as string);
+    }
   }
 
   /**

@@ -2,9 +2,10 @@
 // `migrations/remote.ts`).
 
 import { createHash } from 'node:crypto';
-import { DatabaseSync } from 'node:sqlite';
+import { DatabaseSync, type StatementSync } from 'node:sqlite';
 import { replaceFunctions } from '../functions.ts';
 import type { Values } from '../migrations/remote.ts';
+import { turnJournalOff } from '../no-journal.ts';
 import { thrownOf } from '../processes/protocol.ts';
 import { serve } from './serve.ts';
 
@@ -16,6 +17,8 @@ interface Opening {
 }
 
 let database: DatabaseSync;
+/** The query whose rows `next` gives. Its statement is kept from the garbage collector. */
+let cursor: { statement: StatementSync; rows: Iterator<Record<string, unknown>> } | undefined;
 
 const requests = {
   open({ path, readOnly, timeMs, seed }: Opening): void {
@@ -28,9 +31,26 @@ const requests = {
     database = new DatabaseSync(path, { readOnly });
     replaceFunctions(database, () => ({ timeMs, random }));
   },
+  turnJournalOff: (): void => turnJournalOff(database),
   close: (): void => database.close(),
   exec: ({ sql }: { readonly sql: string }): void => database.exec(sql),
   all: ({ sql }: { readonly sql: string }): object[] => database.prepare(sql).all(),
+  iterate({ sql }: { readonly sql: string }): void {
+    const statement = database.prepare(sql);
+    cursor = { statement, rows: statement.iterate() };
+  },
+  next({ charsMax }: { readonly charsMax: number }): object[] {
+    const batch: object[] = [];
+    for (let length = 0; cursor !== undefined && length < charsMax; ) {
+      const row = cursor.rows.next();
+      if (row.done === true) cursor = undefined;
+      else {
+        batch.push(row.value);
+        length += String(row.value.text).length;
+      }
+    }
+    return batch;
+  },
   run({ sql, runs }: { readonly sql: string; readonly runs: readonly Values[] }): void {
     const statement = database.prepare(sql);
     statement.setReadBigInts(true);

@@ -11,12 +11,14 @@
 import { flag, record, whole } from '../../../../base/codec.ts';
 import { isKommanderError } from '../../../../base/errors.ts';
 import { messageOf } from '../../../../base/thrown.ts';
+import { keyRange } from '../../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../../ports/wal.ts';
 import { termAt } from '../../../../raft/log.ts';
 import type { LogIndex } from '../../../../raft/types.ts';
 import { poll, type Topic } from '../../../peers/index.ts';
 import { limitsIn, nowMs } from '../../../shared/index.ts';
 import { addPause, cancelPause } from '../../pauses.ts';
+import { ownRangeOf } from '../../ranges/own-range.ts';
 import { leaderNode } from '../../replicas.ts';
 import {
   blocksWritesForDryRun,
@@ -92,9 +94,9 @@ export function validDryRun(replicas: Replicas, partition: Partition): DryRun | 
   const { serviceSteps, partitions, settings } = replicas;
   const dryRun = lastDryRunOf(partition);
   if (dryRun === undefined) return undefined;
-  if (dryRun.failure !== undefined) return isLongAgo(replicas, dryRun) ? undefined : dryRun;
   // A split or merge has changed the partition's keys since.
   if (dryRun.index < partition.keyRange.sinceIndex) return undefined;
+  if (dryRun.failure !== undefined) return isLongAgo(replicas, dryRun) ? undefined : dryRun;
   const allDryRunsMs = serviceSteps.dryRunsMs + partitions.size * settings.tickMs;
   const staleAtMs = dryRun.endedMs + 2 * settings.electionMs + passedFactor * allDryRunsMs;
   return nowMs(replicas) < staleAtMs ? dryRun : undefined;
@@ -250,13 +252,21 @@ async function verdictOf(
       failure: `an operator has skipped the switch to this version; correct its migration, and deploy it ${partition.versionState?.facts._build ? 'as another build' : 'with a further version'}`,
     };
   const passed = { failure: undefined };
+  // The replica will get the state of a peer, which makes a dry run of its own.
+  if (isUnusable(partition)) return passed;
+  const own = ownRangeOf(replicas, partition);
+  // Without the range, it cannot be told whether a row would be stranded.
+  if (own === undefined && partition.versionState?.facts.version !== 0) return undefined;
+  const range = own?.hashes && keyRange(own.hashes, replicas.cluster.map.keyRouting);
+  const { applied } = partition.keyRange;
   try {
-    if (!isUnusable(partition))
-      await machine?.tryVersion?.(version, blocksWritesForDryRun(partition));
+    await machine?.tryVersion?.(version, blocksWritesForDryRun(partition), range);
     return passed;
   } catch (error) {
-    // The replica will get the state of a peer, which makes a dry run of its own.
     if (isUnusable(partition)) return passed;
+    // The rows that a merge has brought meanwhile were outside the range.
+    if (partition.keyRange.isChanging || partition.keyRange.applied.version !== applied.version)
+      return undefined;
     if (isKommanderError(error, 'PARTITION_BUSY') || isKommanderError(error, 'NODE_CLOSED'))
       return undefined;
     const fields = { partitionId, version, error };

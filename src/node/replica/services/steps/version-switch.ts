@@ -229,6 +229,7 @@ async function passesMachineDryRuns(replicas: Replicas, group: SwitchGroup): Pro
  */
 async function trySwitch(replicas: Replicas, partition: Partition, version: number): Promise<void> {
   const { id: partitionId } = partition;
+  const rangeVersion = partition.keyRange.applied.version;
   /** The replicas that have yet to pass; undefined if the switch is not possible. */
   const untriedNow = async (): Promise<readonly NodeId[] | undefined> => {
     const versionSurvey = await surveyVersions(replicas, [partitionId]);
@@ -266,9 +267,12 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
       // Meanwhile a node may have been restarted, or have got a replica.
       if ((await untriedNow())?.length !== 0) return;
     }
-    // After a last dry run, the switch is safe only while writes are still blocked.
+    // After a last dry run, the switch is safe only while writes are still blocked. After a split,
+    // it could strand rows that had passed. The fence refuses it behind a split that is not applied.
     const mayAppendSwitch = (): boolean =>
-      !isMerging() && (!needsLastRun || blocksWritesForDryRun(partition));
+      !isMerging() &&
+      partition.keyRange.applied.version === rangeVersion &&
+      (!needsLastRun || blocksWritesForDryRun(partition));
     if (assignBuildNumber !== undefined && mayAppendSwitch()) await assignBuildNumber();
     if (!mayAppendSwitch()) return;
     checkUpgraded(replicas.peers, 'services');

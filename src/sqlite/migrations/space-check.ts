@@ -1,0 +1,169 @@
+// The part of a dry run that finds out whether the switch will fit on the disk. A dry run that
+// passes does not show that by itself: it keeps changed pages in its cache, and commits nothing.
+//
+// The switch writes each page that it changes to SQLite's write-ahead log, and a checkpoint then
+// copies it into the database, which grows. SQLite tells the growth, but not how many pages have
+// changed. That is at least the new pages, and at most all. Only if the verdict lies between the
+// two are the pages counted, by making SQLite write them to the log.
+
+import { statSync } from 'node:fs';
+import { assert } from '../../base/assert.ts';
+import { sizeText } from '../../base/wording.ts';
+import { freeBytesMin } from '../../wal/segment/room.ts';
+import { freeBytesOf } from '../files.ts';
+import type { Check } from '../migration-stages.ts';
+import type { OpenDatabase } from '../open-database.ts';
+import type { Span } from '../schema.ts';
+import { libraryPrefix } from '../sql.ts';
+import { walLimits } from '../write-ahead-log.ts';
+import { remoteLimits } from './remote.ts';
+
+/** The space that the switch of one partition takes. */
+interface Need {
+  /** What stays in use afterwards. */
+  readonly keptBytes: number;
+  /** What the write-ahead log takes besides, until its checkpoint. */
+  readonly briefBytes: number;
+}
+
+/** By partition, the needs of a node's migrations that have passed their dry runs. */
+export type PassedNeeds = Map<number, Need & Span & { readonly database: OpenDatabase }>;
+
+interface Pages {
+  readonly count: number;
+  readonly freeCount: number;
+  readonly pageBytes: number;
+}
+
+const subject = 'the space on the disk';
+const pagesSql = `SELECT page_count AS count, freelist_count AS freeCount, page_size AS pageBytes
+  FROM pragma_page_count, pragma_freelist_count, pragma_page_size`;
+
+/** So few that the count stops before it has filled the disk. */
+const pagesPerSpill = 256;
+/**
+ * With a cache of one page, each run of the subquery must read its page again, and SQLite first
+ * writes one changed page to the log to make room for it. The page that is read must be one that no
+ * dry run changes, or it would stay in the cache.
+ */
+const spillSql = `WITH RECURSIVE n (at) AS (SELECT 1 UNION ALL SELECT at + 1 FROM n WHERE at < ${pagesPerSpill})
+  SELECT count((SELECT 1 FROM ${libraryPrefix}_results WHERE last_index = -at)) FROM n`;
+
+const needsByNode = new WeakMap<object, PassedNeeds>();
+
+/** @param home is the same object for all stores of a node */
+export function passedNeedsOf(home: object): PassedNeeds {
+  const needs: PassedNeeds = needsByNode.get(home) ?? new Map();
+  needsByNode.set(home, needs);
+  return needs;
+}
+
+/** The check of one dry run. Each attempt calls `begin`, and then runs `checksAfter`. */
+export class SpaceCheck {
+  /** Set if the switch fits. After an attempt on a copy, that may still be open. */
+  need: Need | undefined;
+  readonly #database: OpenDatabase;
+  readonly #passedNeeds: PassedNeeds;
+  #start:
+    | { readonly freeBytes: number; readonly logBytes: number; readonly live: Pages }
+    | undefined;
+  #before: Pages | undefined;
+
+  /** @param passedNeeds those of the node's other partitions */
+  constructor(database: OpenDatabase, passedNeeds: PassedNeeds) {
+    this.#database = database;
+    this.#passedNeeds = passedNeeds;
+  }
+
+  /**
+   * Call it before the attempt takes any space.
+   * @returns the check that must run before the migration
+   */
+  begin(): Check {
+    const { files, connection } = this.#database;
+    const live = connection.raw.prepare(pagesSql).get() as unknown as Pages;
+    this.#start = { freeBytes: freeBytesOf(files), logBytes: this.#logBytes(), live };
+    this.need = undefined;
+    return readPages((pages) => {
+      this.#before = pages;
+    });
+  }
+
+  /** Each check depends on the result of the one before. It may leave the cache at one page. */
+  *checksAfter(isCopy: boolean): Generator<Check> {
+    const [start, before] = [this.#start, this.#before];
+    assert(start !== undefined && before !== undefined, 'the attempt has begun');
+    const { freeBytes, logBytes, live } = start;
+    let after = before;
+    yield readPages((pages) => {
+      after = pages;
+    });
+    const { pageBytes } = after;
+    // A copy lacks the free pages, which the switch will use first.
+    const spareCount = isCopy ? live.freeCount : 0;
+    const growthBytes = pageBytes * Math.max(0, after.count - before.count - spareCount);
+    const addedBytes =
+      pageBytes * (after.count - after.freeCount - before.count + before.freeCount);
+    const needFor = (changedBytes: number): Need => {
+      const loggedBytes = Math.max(0, changedBytes - logBytes);
+      const stayingBytes = Math.min(loggedBytes, Math.max(0, walLimits.usualBytes - logBytes));
+      return { keptBytes: growthBytes + stayingBytes, briefBytes: loggedBytes - stayingBytes };
+    };
+    // A migration that frees pages may be the way out of a shortage, so it needs only its own room.
+    const others = addedBytes >= 0 ? this.#otherNeeds() : { keptBytes: 0, briefBytes: 0 };
+    const totalOf = ({ keptBytes, briefBytes }: Need): number =>
+      keptBytes + others.keptBytes + Math.max(briefBytes, others.briefBytes);
+    const leastBytes = Math.max(growthBytes, addedBytes);
+    let need = needFor(leastBytes);
+    const problemOf = (): string | undefined =>
+      totalOf(need) > freeBytes ? shortageText(totalOf(need), freeBytes) : undefined;
+    yield { sql: 'SELECT 1', subject, problemOf };
+    const mostBytes = frameBytesOf(pageBytes) * (live.count + growthBytes / pageBytes);
+    if (totalOf(needFor(mostBytes)) > freeBytes) {
+      if (isCopy) return;
+      yield { sql: 'PRAGMA cache_size = 1', subject, problemOf };
+      const cachedCountMax = Math.min(after.count, (1_024 * remoteLimits.cacheKib) / pageBytes);
+      const measure = (): string | undefined => {
+        need = needFor(Math.max(leastBytes, this.#logBytes()));
+        return problemOf();
+      };
+      for (let count = 0; count < cachedCountMax; count += pagesPerSpill)
+        yield { sql: spillSql, subject, problemOf: measure };
+    }
+    this.need = need;
+  }
+
+  /**
+   * What the log store keeps free, and what the other partitions will take. They switch one after
+   * another, so their growth adds up, but their brief needs do not.
+   */
+  #otherNeeds(): Need {
+    let [keptBytes, briefBytes] = [freeBytesMin, 0];
+    for (const [id, { database, from, to, ...need }] of this.#passedNeeds) {
+      const { connection, own, versions } = database;
+      const isOpen = connection.failure === undefined;
+      if (isOpen && own.summary.header.version === from && to <= versions.newest.number) {
+        keptBytes += need.keptBytes;
+        briefBytes = Math.max(briefBytes, need.briefBytes);
+      } else this.#passedNeeds.delete(id);
+    }
+    return { keptBytes, briefBytes };
+  }
+
+  #logBytes(): number {
+    return statSync(`${this.#database.files.path}-wal`, { throwIfNoEntry: false })?.size ?? 0;
+  }
+}
+
+function readPages(note: (pages: Pages) => void): Check {
+  return { sql: pagesSql, subject, problemOf: ([row]) => void note(row as unknown as Pages) };
+}
+
+/** In the write-ahead log, each page has a header. */
+function frameBytesOf(pageBytes: number): number {
+  return pageBytes + 24;
+}
+
+function shortageText(neededBytes: number, freeBytes: number): string {
+  return `the migration does not fit on the disk: the switches of this node's partitions need at least ${sizeText(neededBytes)} of free space, and it has ${sizeText(freeBytes)}. Free some space or enlarge the disk, and the dry run is repeated by itself`;
+}
