@@ -26,6 +26,7 @@ import { outcomesTopic } from '../../src/node/replica/divergence/outcome-exchang
 import { sampleTopic } from '../../src/node/replica/divergence/state-sample.ts';
 import { doubtsCodec } from '../../src/node/replica/divergence/stored-divergences.ts';
 import { pageTopic } from '../../src/node/replica/feed/log-pages.ts';
+import { strandedTopic } from '../../src/node/replica/index.ts';
 import { progressTopic } from '../../src/node/replica/lag/surveys.ts';
 import { shortageTopic } from '../../src/node/replica/memory/memory-usage.ts';
 import { demandTopic } from '../../src/node/replica/services/steps/demands.ts';
@@ -225,7 +226,17 @@ export const mapDecoders: readonly Decoder[] = [
   ]),
   described('last-endpoints', lastEndpointsCodec, [[{ nodeId: 'b', endpoint: 'host:1' }]]),
   described('node-report', nodeTopic.response, [sampleNodeReport]),
-  described('node-notes', notesTopic.response, [{ sharingIds: [1, 300] }]),
+  described('node-notes', notesTopic.response, [
+    {
+      sharingIds: [1, 300],
+      stranded: [{ partitionId: 2, machine: 'm', index: 9, tables: [{ table: 't', count: 300 }] }],
+    },
+  ]),
+  described('stranded-request', strandedTopic.request, [{ partitionId: 2, waitedMs: 300 }]),
+  described('stranded-response', strandedTopic.response, [
+    { tables: undefined },
+    { tables: [{ table: 't', count: 300 }] },
+  ]),
   described('certificate-report', certificatesTopic.response, [
     {
       nodes: {

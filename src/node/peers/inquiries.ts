@@ -10,7 +10,7 @@ import { peerHas, peerLacks } from './features.ts';
 import { isConnected } from './table.ts';
 
 /** Long, because the answer of a slow node matters most. */
-const inquiryTimeoutMs = 3_000;
+export const inquiryTimeoutMs = 3_000;
 
 /** Why a peer cannot be asked. */
 export function inquiryObstacle(

@@ -5,6 +5,7 @@
 import { thresholds } from '../../../base/thresholds.ts';
 import type { PartitionMap } from '../../../cluster/partition-map.ts';
 import type { CertificateProblem, CertificateState } from '../../../ports/certificates.ts';
+import type { StrandedRows } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
@@ -107,6 +108,16 @@ export interface VoterOptions {
 export interface NodeNotes {
   /** The partitions whose state machine is an object that another partition has got too. */
   readonly sharingIds: readonly PartitionId[];
+  readonly stranded: readonly StrandedReport[];
+}
+
+/** The rows of a replica whose keys belong to other partitions. */
+export interface StrandedReport {
+  readonly partitionId: PartitionId;
+  readonly machine: string;
+  /** The last entry of the state that was counted. */
+  readonly index: number;
+  readonly tables: readonly StrandedRows[];
 }
 
 export interface Facts {

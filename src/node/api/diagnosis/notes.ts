@@ -1,11 +1,14 @@
 // Further facts that a node tells `kommander explain` about itself. Unlike the earlier topics, this
 // one can grow: add the next fact as its last field.
 
-import { extensible, list, nothing, whole } from '../../../base/codec.ts';
+import { extensible, list, nothing, record, text, whole } from '../../../base/codec.ts';
+import { waitAtMost } from '../../../base/wait-unless.ts';
 import { partitionCountMax } from '../../../cluster/hash-ranges.ts';
-import type { Topic } from '../../peers/index.ts';
+import { inquiryTimeoutMs, type Topic } from '../../peers/index.ts';
+import { reviewStranded, strandedRowsCodec } from '../../replica/index.ts';
 import type { Api } from '../state/context.ts';
-import type { NodeNotes } from './facts.ts';
+import type { NodeNotes, StrandedReport } from './facts.ts';
+import { strandedReports, strandedReportsMax } from './stranded-rules.ts';
 
 /** A node of an earlier release refuses this call. */
 export const notesTopic: Topic<void, NodeNotes, Api> = {
@@ -13,13 +16,34 @@ export const notesTopic: Topic<void, NodeNotes, Api> = {
   callLimit: 'diagnosis',
   request: nothing,
   response: extensible<NodeNotes>(
-    { sharingIds: list(whole, partitionCountMax) },
-    { sharingIds: [] },
+    {
+      sharingIds: list(whole, partitionCountMax),
+      stranded: list(
+        record<StrandedReport>({
+          partitionId: whole,
+          machine: text,
+          index: whole,
+          tables: strandedRowsCodec,
+        }),
+        strandedReportsMax,
+      ),
+    },
+    { sharingIds: [], stranded: [] },
   ),
   isReadOnly: true,
-  answer: nodeNotes,
+  answer: freshNotes,
 };
 
-export function nodeNotes({ history, cluster }: Api): NodeNotes {
-  return { sharingIds: [...history.sharingIds].filter((id) => cluster.map.entries.has(id)) };
+/**
+ * The notes, once the stranded rows have been counted. A long count goes on in the background, so
+ * that the answer is in time, and a later one has its result.
+ */
+export async function freshNotes(api: Api): Promise<NodeNotes> {
+  await waitAtMost(api.settings.clock, inquiryTimeoutMs / 2, reviewStranded(api.replicas));
+  return nodeNotes(api);
+}
+
+export function nodeNotes(api: Api): NodeNotes {
+  const sharingIds = [...api.history.sharingIds].filter((id) => api.cluster.map.entries.has(id));
+  return { sharingIds, stranded: strandedReports(api) };
 }

@@ -33,6 +33,7 @@ import { sharedMachineFindings } from './shared-machine-rules.ts';
 import { differingOptionFindings, withStandbyAdvice } from './standby-rules.ts';
 import { stateFindings } from './state-rules.ts';
 import { storeFindings } from './store-rules.ts';
+import { strandedFindings } from './stranded-rules.ts';
 import { versionFindings } from './version-rules.ts';
 
 export const partitionIdsMax = 100;
@@ -80,6 +81,7 @@ export function uncappedFindingsOf(facts: Facts): Finding[] {
     ...serviceFindings(facts),
     ...incidentFindings(facts),
     ...sharedMachineFindings(facts),
+    ...strandedFindings(facts),
     ...unplacedFindings(facts),
     ...rollbackFindings(facts),
     ...versionFindings(facts),

@@ -18,5 +18,6 @@ test('reports keep their format', () => {
   ]);
   assert.deepEqual(decode(notesTopic.response, Buffer.from('03020102', 'hex')), {
     sharingIds: [1, 2],
+    stranded: [],
   });
 });

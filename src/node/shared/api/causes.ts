@@ -42,6 +42,7 @@ export const findingCauses = [
   // Problems that do not stop any write yet.
   'entries-missed',
   'machine-shared',
+  'rows-stranded',
   'sessions-filling',
   'backup-behind',
   'backup-damaged',
