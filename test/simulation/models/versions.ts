@@ -2,6 +2,10 @@
 // and 3 permanently, and at last the deletion of the old code as soon as `upgradeStatus` allows it.
 // Each version counts in a unit a tenth as large as the one before, so a migration that is missed
 // or repeated shows in the counts. The simulator's own rules compare the replicas.
+//
+// In some runs the last migration also copies rows under other keys, or fails on some rows. Its dry
+// runs must then hold it back, or else every copy must be found under its key from then on,
+// through all splits and merges.
 
 import { isKommanderError } from '../../../src/base/errors.ts';
 import { standstillMsMax } from '../../../src/base/log-time.ts';
@@ -19,6 +23,8 @@ const counters = {
   deleted: 'a node ran without the code of earlier versions',
   blocked: 'a key stayed in its version, because the node of a replica was lost permanently',
   sqlite: 'runs with the state in SQLite',
+  copied: 'a row that a migration had copied under another key was looked up',
+  refused: 'a key stayed in its version, because a dry run had failed',
 } as const;
 type Run = ModelRun<keyof typeof counters>;
 
@@ -28,61 +34,129 @@ interface Counts {
   held: number;
 }
 
+/**
+ * What the migration to version 3 does with the marked keys, besides changing the unit. `copies`
+ * gives each a row under another key, its alias, which may belong to another partition. `fails`
+ * fails on them. So does `tightens`, but it changes nothing else, not even the unit, so that only
+ * the judgement of its one statement can call for a final dry run.
+ */
+const twists = ['ignores', 'copies', 'fails', 'tightens'] as const;
+type Twist = (typeof twists)[number];
+
+/** In `marks`, a key is `marked` by a command, and `copied` by the migration. */
+type Table = 'marks' | 'aliases';
+
 interface Keeping<State extends object> {
-  readonly definition: { readonly initial: () => State; readonly keyed?: true };
-  readonly migrate: string | ((state: State) => void);
+  definition(twist: Twist): { readonly initial: () => State; readonly keyed?: true };
+  migrate(twist: Twist): string | ((state: State) => void);
   get(state: State, key: string): Counts | undefined;
   set(state: State, key: string, counts: Counts): void;
+  getText(state: State, table: Table, key: string): string | undefined;
+  setMark(state: State, key: string, isMarked: boolean): void;
 }
 
-const inMemory: Keeping<Map<string, Counts>> = {
-  definition: { initial: () => new Map(), keyed: true },
-  migrate(state) {
-    for (const [key, { units, held }] of state)
-      state.set(key, { units: 10 * units, held: 10 * held });
-  },
-  get: (state, key) => state.get(key),
-  set: (state, key, counts) => state.set(key, counts),
+const aliasPrefix = 'alias of ';
+
+type Maps = { readonly counts: Map<string, Counts> } & Record<Table, Map<string, string>>;
+
+const inMemory: Keeping<Maps> = {
+  definition: () => ({
+    initial: () => ({ counts: new Map(), marks: new Map(), aliases: new Map() }),
+    keyed: true,
+  }),
+  migrate:
+    (twist) =>
+    ({ counts, marks, aliases }) => {
+      for (const [key, { units, held }] of twist === 'tightens' ? [] : counts)
+        counts.set(key, { units: 10 * units, held: 10 * held });
+      for (const [key, mark] of marks) {
+        if (mark !== 'marked' || twist === 'ignores') continue;
+        if (twist !== 'copies') throw new Error(`${key} is marked`);
+        aliases.set(aliasPrefix + key, key);
+        marks.set(key, 'copied');
+      }
+    },
+  get: ({ counts }, key) => counts.get(key),
+  set: ({ counts }, key, value) => counts.set(key, value),
+  getText: (state, table, key) => state[table].get(key),
+  setMark: ({ marks }, key, isMarked) => (isMarked ? marks.set(key, 'marked') : marks.delete(key)),
+};
+
+const rescaling = 'UPDATE counts SET units = 10 * units, held = 10 * held';
+/** SQLite adds this column to a strict table only while that is empty. */
+const misfit = "rank INTEGER DEFAULT 'none'";
+
+const sqlOfTwists: Readonly<Record<Twist, string>> = {
+  ignores: rescaling,
+  copies: `${rescaling};
+    INSERT INTO aliases SELECT '${aliasPrefix}' || key, key FROM marks WHERE text = 'marked';
+    UPDATE marks SET text = 'copied' WHERE text = 'marked'`,
+  fails: `${rescaling}; UPDATE marks SET text = NULL`,
+  tightens: `ALTER TABLE marks ADD ${misfit}`,
 };
 
 const inSqlite: Keeping<Database> = {
-  definition: {
+  definition: (twist) => ({
     initial: sqlite({
-      schema: 'CREATE TABLE counts (key TEXT PRIMARY KEY, units INT, held INT) WITHOUT ROWID',
-      keys: { counts: 'key' },
+      schema: `CREATE TABLE counts (key TEXT PRIMARY KEY, units INT, held INT) WITHOUT ROWID;
+        CREATE TABLE marks (key TEXT PRIMARY KEY, text TEXT NOT NULL${twist === 'tightens' ? `, ${misfit}` : ''}) STRICT;
+        CREATE TABLE aliases (key TEXT PRIMARY KEY, text TEXT NOT NULL)`,
+      keys: { counts: 'key', marks: 'key', aliases: 'key' },
     }),
-  },
-  migrate: 'UPDATE counts SET units = 10 * units, held = 10 * held',
+  }),
+  migrate: (twist) => sqlOfTwists[twist],
   get: (db, key) => db.get<Counts>('SELECT units, held FROM counts WHERE key = ?', key),
   set: (db, key, { units, held }) =>
     db.run('REPLACE INTO counts VALUES (?, ?, ?)', key, units, held),
+  getText: (db, table, key) =>
+    db.get<{ text: string }>(`SELECT text FROM ${table} WHERE key = ?`, key)?.text,
+  setMark: (db, key, isMarked) =>
+    db.run(
+      isMarked
+        ? "INSERT INTO marks (key, text) VALUES (?, 'marked')"
+        : 'DELETE FROM marks WHERE key = ?',
+      key,
+    ),
 };
 
 const byKey = { key: (key: string) => key };
 
 /** Each version has a command for its timers under another name, whose input is in its unit. */
-function versionOf(keeping: Keeping<object>, version: number, previous?: object) {
-  const unit = 10 ** (version - 1);
+function versionOf(
+  keeping: Keeping<object>,
+  version: number,
+  { previous, twist = 'ignores' }: { readonly previous?: object; readonly twist?: Twist } = {},
+) {
+  const scale = twist === 'tightens' ? version - 1 : version;
+  const unit = 10 ** (scale - 1);
   const change = (state: object, key: string, added: Counts): number => {
     const { units, held } = keeping.get(state, key) ?? { units: 0, held: 0 };
     keeping.set(state, key, { units: units + added.units, held: held + added.held });
     return version;
   };
-  const release = `release${version}`;
+  const release = `release${scale}`;
   const add = command(byKey, (state: object, key, context: CommandContext) => {
     context.setTimer(context.newId(), { afterMs: 2_000 * context.random() }, release, unit);
     return change(state, key, { units: unit, held: unit });
   });
   return defineMachine({
-    ...keeping.definition,
+    ...keeping.definition(twist),
     version,
     ...(previous && {
       previous: previous as never,
-      migrate: keeping.migrate,
-      migrateTimer: ({ input }) => ({ command: release, input: 10 * Number(input) }),
+      migrate: keeping.migrate(twist),
     }),
+    ...(previous &&
+      scale === version && {
+        migrateTimer: ({ input }) => ({ command: release, input: 10 * Number(input) }),
+      }),
     commands: {
       add,
+      toggleMark: command(byKey, (state: object, key) => {
+        const mark = keeping.getText(state, 'marks', key);
+        // After `tightens`, the table takes no row with the default.
+        if (mark !== 'copied' && scale === version) keeping.setMark(state, key, mark === undefined);
+      }),
       ...((version > 1 ? { addAnew: add } : {}) as { addAnew: typeof add }),
       ...({
         [release]: command({ key: () => '' }, (state: object, held: number, { key }) =>
@@ -91,6 +165,8 @@ function versionOf(keeping: Keeping<object>, version: number, previous?: object)
       } as object),
     },
     queries: {
+      mark: query(byKey, (state: object, key) => keeping.getText(state, 'marks', key)),
+      alias: query(byKey, (state: object, key) => keeping.getText(state, 'aliases', key)),
       counts: query(byKey, (state: object, key) => {
         const { units = 0, held = 0 } = keeping.get(state, key) ?? {};
         return { count: units / unit, held, version };
@@ -108,10 +184,14 @@ interface Build {
 }
 
 /** The builds in the order of their deployment, and the one without `previous`. */
-function buildsOf(keeping: Keeping<object>, { random }: Run): [readonly Build[], Build] {
+function buildsOf(
+  keeping: Keeping<object>,
+  { random }: Run,
+  twist: Twist,
+): [readonly Build[], Build] {
   const v1 = versionOf(keeping, 1);
-  const v2 = versionOf(keeping, 2, v1);
-  const v3 = versionOf(keeping, 3, v2);
+  const v2 = versionOf(keeping, 2, { previous: v1 });
+  const v3 = versionOf(keeping, 3, { previous: v2, twist });
   const builds = [
     { service: v1, version: 1, from: 0 },
     { service: v2, version: 2, heldVersion: 1, from: 0.1 },
@@ -119,10 +199,12 @@ function buildsOf(keeping: Keeping<object>, { random }: Run): [readonly Build[],
     { service: v2, version: 2, from: 0.3 },
     { service: v3, version: 3, from: oneOf(random, [0.3, 0.35, 0.5]) },
   ];
-  return [builds, { service: versionOf(keeping, 3), version: 3, from: 1 }];
+  return [builds, { service: versionOf(keeping, 3, { twist }), version: 3, from: 1 }];
 }
 
 const keyCount = 12;
+/** So few that the migration often passes, and a split or a write then makes a difference. */
+const markedCount = 2;
 
 export const model: Model<StateMachine, keyof typeof counters> = {
   profiles: ['ranges', 'quick', 'snapshots', 'disk', 'pauses', 'idle', 'elastic', 'everything'],
@@ -130,7 +212,12 @@ export const model: Model<StateMachine, keyof typeof counters> = {
   begin(run) {
     const isInSqlite = run.settings.seed % 2 === 0;
     if (isInSqlite) run.count('sqlite');
-    const [builds, alone] = buildsOf((isInSqlite ? inSqlite : inMemory) as Keeping<object>, run);
+    const twist = oneOf(run.random, twists);
+    const keeping = (isInSqlite ? inSqlite : inMemory) as Keeping<object>;
+    const [builds, alone] = buildsOf(keeping, run, twist);
+    // A merge of partitions in different versions has no final dry run, so it is promised nothing
+    // about the rows of the last moment.
+    const marksUntil = run.settings.hasRanges ? 0.2 : 1;
     let isDeletable = false;
     const share = (): number => run.nowMs() / run.settings.durationMs;
     const wanted = (): Build =>
@@ -165,6 +252,17 @@ export const model: Model<StateMachine, keyof typeof counters> = {
         }
       },
       async client(client) {
+        if (twist !== 'ignores' && client.random.below(4) === 0) {
+          const key = run.key(client.random.below(markedCount));
+          const isWriting = share() < marksUntil && client.random.below(2) === 0;
+          await client.call(({ node }) => {
+            const { service } = buildOf(node.nodeId);
+            return isWriting
+              ? node.service(service).toggleMark(key)
+              : checkCopy(run, { node, service }, key);
+          });
+          return;
+        }
         const number = client.random.below(keyCount);
         const counted = calls[number] as (typeof calls)[number];
         const isAnew = client.random.below(4) === 0;
@@ -201,10 +299,13 @@ export const model: Model<StateMachine, keyof typeof counters> = {
           const isRight = Number.isInteger(count) && done <= count && count <= begun;
           run.check(isRight, 'Every state is migrated once', what);
           run.check(held === 0, 'Every timer is migrated once, and fires', what);
+          await within(process, () => checkCopy(run, { node: process.node, service }, key));
           const isBlocked =
             version < latest &&
             (await within(process, () => isBlockedByLoss(run, process, { key, latest })));
           if (isBlocked) run.count('blocked');
+          else if (version < latest && (await within(process, () => isRefused(process, twist))))
+            run.count('refused');
           else
             run.check(
               version >= latest,
@@ -216,6 +317,26 @@ export const model: Model<StateMachine, keyof typeof counters> = {
     };
   },
 };
+
+/** A copy that lies in the wrong partition, or that a merge has deleted, is not found. */
+async function checkCopy(
+  run: Run,
+  { node, service }: Pick<ModelProcess, 'node'> & Pick<Build, 'service'>,
+  key: string,
+): Promise<void> {
+  const { mark, alias } = node.service(service);
+  if ((await mark(key)) !== 'copied') return;
+  const found = await alias(aliasPrefix + key);
+  run.count('copied');
+  const what = (): string => `the copy of ${key} is not found under its alias`;
+  run.check(found === key, 'Every row lies in the partition of its key', what);
+}
+
+/** Whether a dry run has failed, in a run whose migration may fail. */
+async function isRefused({ node }: ModelProcess, twist: Twist): Promise<boolean> {
+  const obstacles = (await node.upgradeStatus()).machines?.[0]?.heldBackBy ?? [];
+  return twist !== 'ignores' && obstacles.some(({ reason }) => reason === 'migration');
+}
 
 /**
  * A replica that is down blocks the switch until it is removed, and the operator of most profiles

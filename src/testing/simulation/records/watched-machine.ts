@@ -392,10 +392,8 @@ function forwardedMembers(machine: StateMachine): Partial<StateMachine> {
     ...(machine.recallsResults && { recallsResults: true }),
     ...(machine.stateOutline && { stateOutline: machine.stateOutline.bind(machine) }),
     ...(machine.agenda && { agenda: machine.agenda.bind(machine) }),
-    // A build (bundled service) gets its version number only after the dry runs of its migration
-    // have passed, so it needs `tryVersion`.
-    ...(instanceOf(machine)?.follow &&
-      machine.tryVersion && { tryVersion: machine.tryVersion.bind(machine) }),
+    ...(machine.tryVersion && { tryVersion: machine.tryVersion.bind(machine) }),
+    ...(machine._strandedRows && { _strandedRows: machine._strandedRows.bind(machine) }),
     ...(machine.memoryUse && { memoryUse: machine.memoryUse.bind(machine) }),
     ...(machine.freesMemory && { freesMemory: machine.freesMemory.bind(machine) }),
   };
