@@ -44,7 +44,7 @@ test('stranded rows are inserted again and deleted, and the partitions then merg
   const ids = 'abcdefgh'.split('');
   await open(first);
   await Promise.all(ids.map((id) => nodes.node('a').service(first).open(id)));
-  await nodes.node('a').close();
+  await nodes.close('a');
   await open(unchecked);
   const versions = () =>
     nodes
@@ -52,7 +52,7 @@ test('stranded rows are inserted again and deleted, and the partitions then merg
       .status()
       .partitions.flatMap((it) => it.machineVersion ?? []);
   await until('both partitions have switched', () => versions().join() === '2,2');
-  await nodes.node('a').close();
+  await nodes.close('a');
   await open(second);
   const node = nodes.node('a');
   const hasFinding = async (): Promise<boolean> =>

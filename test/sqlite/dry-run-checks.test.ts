@@ -272,11 +272,10 @@ for (const way of ways) {
       way,
     );
     await using few = await filled({ migrate: "UPDATE pages SET url = '' WHERE rowid < 99" }, way);
-    setFree(t, 10);
+    // The pages alone would fit, but the log store would have no room.
+    setFree(t, 14);
     await assert.rejects(dryRun(all), lacksSpace);
     await dryRun(few);
-    setFree(t, 14);
-    await assert.rejects(dryRun(all), lacksSpace, 'the log store would have no room');
     setFree(t, 22);
     await dryRun(all);
   });

@@ -156,7 +156,11 @@ export class SpaceCheck {
 }
 
 function readPages(note: (pages: Pages) => void): Check {
-  return { sql: pagesSql, subject, problemOf: ([row]) => void note(row as unknown as Pages) };
+  const problemOf: Check['problemOf'] = ([row]) => {
+    note(row as unknown as Pages);
+    return undefined;
+  };
+  return { sql: pagesSql, subject, problemOf };
 }
 
 /** In the write-ahead log, each page has a header. */

@@ -5,6 +5,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { sleep } from '../../../src/base/sleep.ts';
 import { command, defineMachine, query, type StateMachine } from '../../../src/index.ts';
+import { strandedReportsMax } from '../../../src/node/api/diagnosis/stranded-rules.ts';
+import { peerUnavailableError, unknownCallReason } from '../../../src/node/peers/calls.ts';
+import { strandedTopic } from '../../../src/node/replica/index.ts';
 import { type Database, sqlite } from '../../../src/sqlite/index.ts';
 import { electionMs, type NodeCluster, nodeCluster } from '../../support/node-cluster.ts';
 
@@ -44,7 +47,8 @@ const keepings: Record<string, Keeping> = {
       repair: 'DELETE FROM emails',
     },
     put: (db: Database, ...row) => void db.run('INSERT INTO accounts VALUES (?, ?)', ...row),
-    keysOf: (db: Database, table) => db.all(`SELECT key FROM ${table}`).map(({ key }) => `${key}`),
+    keysOf: (db: Database, table) =>
+      db.all<{ key: string }>(`SELECT key FROM ${table}`).map(({ key }) => key),
   },
 };
 
@@ -55,7 +59,7 @@ function versionAfter(keeping: Keeping, previous?: Service, more: object = {}) {
     initial,
     version,
     ...keeping.definition,
-    ...(previous && { previous }),
+    ...(previous && { previous: previous as never }),
     ...more,
     commands: {
       open: command({ key: (id: string) => id }, (state: object, id) =>
@@ -197,6 +201,56 @@ test('a merge waits for a long count, while writes continue (slow)', async () =>
     );
   assert.match((await cluster.driveFailure(merging)).message, /1 row of the state/);
   assert.equal(countCount, 1);
+});
+
+test('if the leader has an earlier release, another voter counts, and if all have, none (slow)', async (t) => {
+  const earlierIds = new Set(['c']);
+  const answer = Reflect.get(strandedTopic, 'answer');
+  t.mock.method(strandedTopic, 'answer', (...given: Parameters<typeof answer>) => {
+    const { nodeId } = given[0].settings;
+    if (earlierIds.has(nodeId)) throw peerUnavailableError(nodeId, unknownCallReason, false);
+    return answer(...given);
+  });
+  const first = versionAfter(inMemory);
+  const second = versionAfter(inMemory, first, { migrate: inMemory.migrations.copy });
+  await using cluster = await filled(first, 2);
+  await deploy(cluster, unchecked(second));
+  for (const partitionId of [1, 2]) await cluster.makeLeader('c', partitionId);
+  const refusal = await cluster.driveFailure(cluster.node('a').mergePartitions(1, 2));
+  assert.equal(refusal.code, 'PARTITION_REFUSED');
+  earlierIds.add('a').add('b');
+  await cluster.drive(cluster.node('a').mergePartitions(1, 2));
+});
+
+test('explain names a bounded number of partitions and tables, and rests between counts (slow)', async () => {
+  const first = versionAfter(inMemory);
+  const tables = Array.from({ length: 17 }, (_, at) => ({ table: `t${at}`, count: at + 1 }));
+  let countCount = 0;
+  const _strandedRows = async () => {
+    countCount += 1;
+    await sleep(cluster.time, 10);
+    return tables;
+  };
+  const stateMachine = (): StateMachine => Object.assign(first(), { _strandedRows });
+  const partitions = strandedReportsMax + 1;
+  await using cluster = nodeCluster({ nodes: 1, partitions, settings: { stateMachine } });
+  await cluster.openAll();
+  await cluster.run(5 * electionMs);
+  const node = cluster.node('a');
+  const { findings } = await cluster.drive(node.explain());
+  const finding = findings.find(({ cause }) => cause === 'rows-stranded');
+  assert.equal(finding?.partitionCount, strandedReportsMax);
+  assert.match(finding.evidence[0] ?? '', /^partition 1: 17 rows of "t16", .* 2 rows of "t1"$/);
+
+  // A replica is counted again only if it has changed, and has rested since its last count.
+  const countsAfterWrite = async (): Promise<number> => {
+    countCount = 0;
+    await cluster.drive(node.service(first).open('again'));
+    await cluster.drive(node.explain());
+    return countCount;
+  };
+  await cluster.run(2 * electionMs);
+  assert.deepEqual([await countsAfterWrite(), await countsAfterWrite()], [1, 0]);
 });
 
 // The split is begun at each moment from the first dry run until the switch.
