@@ -20,9 +20,7 @@ export interface Check {
   readonly sql: string;
   /** What it looks at, for the status of an upgrade. */
   readonly subject: string;
-  /**
-   * For a query with any number of rows: gets the column `text` of each. `problemOf` then gets none.
-   */
+  /** For a query with many rows: gets the column `text` of each. `problemOf` then gets no rows. */
   readonly visit?: (text: string) => void;
   problemOf(rows: readonly CheckedRow[]): string | undefined;
 }

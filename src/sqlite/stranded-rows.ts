@@ -23,7 +23,10 @@ export function keysSql({ name, key }: KeyedTable): string {
   return `SELECT ${keyAsJson(key)} AS text FROM main.${quoted(name)}`;
 }
 
-/** Adds the rows of `tables` to the tally. @throws if the database is closed or changes its schema */
+/**
+ * Adds the rows of `tables` to the tally.
+ * @throws if the database is closed or changes its schema
+ */
 export async function tallyRows(
   database: OpenDatabase,
   tables: readonly KeyedTable[],

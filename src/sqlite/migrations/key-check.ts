@@ -1,5 +1,5 @@
-// The part of a dry run that looks for rows which the migration would leave in a partition that does
-// not own their keys. It reads only the tables in which a row can have got another key: by a
+// The part of a dry run that looks for rows which the migration would leave in a partition that
+// does not own their keys. It reads only the tables in which a row can have got another key: by a
 // statement, or because the option `keys` names another column.
 
 import type { KeyRange } from '../../ports/state-machine.ts';
@@ -65,7 +65,7 @@ export class KeyCheck {
     }));
   }
 
-  /** Instead of `checksAfter`, for a migration without statements: it leaves the rows as they are. */
+  /** Instead of `checksAfter`, for a migration without statements, which changes no row. */
   async readUnchanged(): Promise<void> {
     await tallyRows(this.#database, this.#begin([]), this.#tally);
   }

@@ -30,7 +30,7 @@ import { comesWithRelease } from './survey.ts';
 
 /** A count keeps the tables with the most stranded rows. */
 const tablesMax = 16;
-/** For `explain`, a replica is counted again only after this many times as long as the count took. */
+/** For `explain`, a replica rests this many times as long as its last count took. */
 const restFactor = 10;
 
 export const strandedAdvice =

@@ -268,7 +268,8 @@ async function trySwitch(replicas: Replicas, partition: Partition, version: numb
       if ((await untriedNow())?.length !== 0) return;
     }
     // After a last dry run, the switch is safe only while writes are still blocked. After a split,
-    // it could strand rows that had passed. The fence refuses it behind a split that is not applied.
+    // it could strand rows that had passed. Behind a split that is not yet applied, the fence
+    // refuses it.
     const mayAppendSwitch = (): boolean =>
       !isMerging() &&
       partition.keyRange.applied.version === rangeVersion &&
