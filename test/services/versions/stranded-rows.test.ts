@@ -8,6 +8,7 @@ import { command, defineMachine, query, type StateMachine } from '../../../src/i
 import { strandedReportsMax } from '../../../src/node/api/diagnosis/stranded-rules.ts';
 import { peerUnavailableError, unknownCallReason } from '../../../src/node/peers/calls.ts';
 import { strandedTopic } from '../../../src/node/replica/index.ts';
+import { versionsTopic } from '../../../src/node/replica/services/steps/survey.ts';
 import { type Database, sqlite } from '../../../src/sqlite/index.ts';
 import { electionMs, type NodeCluster, nodeCluster } from '../../support/node-cluster.ts';
 
@@ -253,24 +254,32 @@ test('explain names a bounded number of partitions and tables, and rests between
   assert.deepEqual([await countsAfterWrite(), await countsAfterWrite()], [1, 0]);
 });
 
-// The split is begun at each moment from the first dry run until the switch.
-test('no switch relies on a dry run from before a split (slow)', async () => {
+// After the dry runs, the leader asks all members for their versions. One answer, in each round a
+// later one, arrives only after a split.
+test('no switch relies on a dry run from before a split (slow)', async (t) => {
   const first = versionAfter(inMemory);
   const second = versionAfter(inMemory, first, { migrate: inMemory.migrations.copy });
-  for (let delayMs = 0; delayMs < 12; delayMs++) {
+  const answer = Reflect.get(versionsTopic, 'answer');
+  for (let lateAt = 1; lateAt <= 6; lateAt++) {
     await using cluster = await filled(first, 1);
     let splitting: Promise<unknown> | undefined;
-    let dryRunCount = 0;
+    let [dryRunCount, answerCount] = [0, 0];
+    t.mock.restoreAll();
+    t.mock.method(versionsTopic, 'answer', async (...given: Parameters<typeof answer>) => {
+      const facts = await answer(...given);
+      if (dryRunCount >= cluster.nodeIds.length && ++answerCount === lateAt) {
+        splitting = cluster.node('a').splitPartition(1);
+        await splitting;
+      }
+      return facts;
+    });
     const stateMachine = (): StateMachine => {
       const machine = second();
-      const [tryVersion, agenda] = [
-        machine.tryVersion?.bind(machine),
-        machine.agenda?.bind(machine),
-      ];
+      const tryVersion = machine.tryVersion?.bind(machine);
+      const agenda = machine.agenda?.bind(machine);
       machine.tryVersion = async (...given) => {
         await tryVersion?.(...given);
-        if (++dryRunCount !== 2) return;
-        splitting = sleep(cluster.time, delayMs).then(() => cluster.node('a').splitPartition(1));
+        dryRunCount += 1;
       };
       // As for a migration that is too long for a final dry run.
       machine.agenda = async () => {
@@ -283,7 +292,7 @@ test('no switch relies on a dry run from before a split (slow)', async () => {
       return machine;
     };
     await deploy(cluster, stateMachine);
-    await cluster.drive(splitting ?? assert.fail('there was no dry run'));
-    assert.equal(await findingsOf(cluster, 'rows-stranded'), '[]', `after ${delayMs} ms`);
+    await cluster.drive(splitting ?? assert.fail('there was no split'));
+    assert.equal(await findingsOf(cluster, 'rows-stranded'), '[]', `with answer ${lateAt}`);
   }
 });
