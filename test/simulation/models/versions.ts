@@ -24,6 +24,7 @@ const counters = {
   blocked: 'a key stayed in its version, because the node of a replica was lost permanently',
   sqlite: 'runs with the state in SQLite',
   copied: 'a row that a migration had copied under another key was looked up',
+  late: "a key was marked just after the leader's dry run",
   refused: 'a key stayed in its version, because a dry run had failed',
 } as const;
 type Run = ModelRun<keyof typeof counters>;
@@ -217,7 +218,10 @@ export const model: Model<StateMachine, keyof typeof counters> = {
     const [builds, alone] = buildsOf(keeping, run, twist);
     // A merge of partitions in different versions has no final dry run, so it is promised nothing
     // about the rows of the last moment.
-    const marksUntil = run.settings.hasRanges ? 0.2 : 1;
+    const { hasRanges } = run.settings;
+    // In such a run, the only mark is written just after the leader's dry run has passed.
+    let awaitsLateMark = !hasRanges && twist !== 'ignores' && run.random.below(2) === 0;
+    const marksUntil = hasRanges ? 0.2 : Number(!awaitsLateMark);
     let isDeletable = false;
     const share = (): number => run.nowMs() / run.settings.durationMs;
     const wanted = (): Build =>
@@ -227,8 +231,20 @@ export const model: Model<StateMachine, keyof typeof counters> = {
     /** The newest open process of each node, and its build. */
     const opened = new Map<string, { readonly process: ModelProcess; readonly build: Build }>();
     const calls = Array.from({ length: keyCount }, () => ({ begun: 0, done: 0 }));
+    const markLate = (nodeId: string): void => {
+      const { process, build } = opened.get(nodeId) ?? {};
+      const key = run.key(0);
+      if (!awaitsLateMark || !build || !process?.node.isLeader(process.node.partitionOf(key)))
+        return;
+      awaitsLateMark = false;
+      run.count('late');
+      // The mark need not succeed.
+      void Promise.allSettled([process.node.service(build.service).toggleMark(key)]);
+    };
     return {
-      ...serviceParts((nodeId) => buildOf(nodeId).service),
+      ...serviceParts(
+        (nodeId) => () => afterDryRuns(buildOf(nodeId).service(), () => markLate(nodeId)),
+      ),
       nodeOptions(nodeId) {
         const { heldVersion } = running.set(nodeId, wanted()).get(nodeId) as Build;
         if (isDeletable) run.count('deleted');
@@ -291,6 +307,8 @@ export const model: Model<StateMachine, keyof typeof counters> = {
         const { service, version: latest } = wanted();
         const { process } = oneOf(run.random, newest());
         const { counts } = process.node.service(service);
+        // Each question may wait for the lost node, so a partition is asked about only once.
+        const blockedIds = new Set<number>();
         for (const [number, { begun, done }] of calls.entries()) {
           const key = run.key(number);
           const found = await settled(run, { process, endMs, latest }, () => counts(key));
@@ -300,9 +318,12 @@ export const model: Model<StateMachine, keyof typeof counters> = {
           run.check(isRight, 'Every state is migrated once', what);
           run.check(held === 0, 'Every timer is migrated once, and fires', what);
           await within(process, () => checkCopy(run, { node: process.node, service }, key));
+          const partitionId = process.node.partitionOf(key);
           const isBlocked =
             version < latest &&
-            (await within(process, () => isBlockedByLoss(run, process, { key, latest })));
+            (blockedIds.has(partitionId) ||
+              (await within(process, () => isBlockedByLoss(run, process, { key, latest }))));
+          if (isBlocked) blockedIds.add(partitionId);
           if (isBlocked) run.count('blocked');
           else if (version < latest && (await within(process, () => isRefused(process, twist))))
             run.count('refused');
@@ -317,6 +338,16 @@ export const model: Model<StateMachine, keyof typeof counters> = {
     };
   },
 };
+
+/** Calls `onPassed` whenever a dry run of the migration to version 3 has passed. */
+function afterDryRuns(machine: StateMachine, onPassed: () => void): StateMachine {
+  const tryVersion = machine.tryVersion?.bind(machine);
+  machine.tryVersion = async (version, ...rest) => {
+    await tryVersion?.(version, ...rest);
+    if (version === 3) onPassed();
+  };
+  return machine;
+}
 
 /** A copy that lies in the wrong partition, or that a merge has deleted, is not found. */
 async function checkCopy(
