@@ -15,13 +15,7 @@
 
 import { UntypedKommanderError } from '../base/errors.ts';
 import { type MigrationKind, serviceStepType } from '../ports/service-steps.ts';
-import type {
-  Codec,
-  CommittedEntry,
-  KeyRange,
-  SnapshotData,
-  StrandedRows,
-} from '../ports/state-machine.ts';
+import type { Codec, CommittedEntry, KeyRange, SnapshotData } from '../ports/state-machine.ts';
 import type { LogIndex } from '../raft/types.ts';
 import type { CommandContext, QueryContext } from '../services/commands/operations.ts';
 import { Failure, outcomeCodec } from '../services/commands/outcome.ts';
@@ -37,14 +31,8 @@ import type {
   StoreMethods,
   TimerTable,
 } from '../services/service/store.ts';
-import { isPartial, reportDeleted, StrandedTally } from '../services/service/stranded-rows.ts';
 import type { RowChanges, SqlPage, SqlRequest } from '../services/service/tables.ts';
-import {
-  comparesReplicas,
-  type Version,
-  type Versions,
-  versionAt,
-} from '../services/service/versions.ts';
+import { comparesReplicas, type Version, type Versions } from '../services/service/versions.ts';
 import { decodeFocus } from '../services/state/outline.ts';
 import { tableStore } from '../services/state/state-store.ts';
 import { dataCodec } from '../services/table/data-codec.ts';
@@ -66,7 +54,6 @@ import { describedStatement } from './plans.ts';
 import { Queries } from './queries/queries.ts';
 import { checkStored, dryRunSources, migrate, schemaOf } from './schema.ts';
 import { ownStatementBytesMax } from './statement-memory.ts';
-import { tallyRows, withKeys } from './stranded-rows.ts';
 import type { EntryApplier } from './transaction.ts';
 
 /** An empty database in memory, which answers queries until a partition has a version. */
@@ -121,7 +108,7 @@ export class SqliteStore implements ServiceStore {
       snapshot: () => this.#snapshot(),
       restore: (data) => this.#restore(data),
       tryVersion: (...given) => this.#migrator.tryVersion(...given),
-      _strandedRows: (range) => this.#strandedRows(range),
+      _strandedRows: (range) => this.#migrator.strandedRows(range),
       // Without keys, the node calls this only to empty the replica.
       restoreRange: (...given) => this.#restoreRange(...given),
       ...(canSplit && { snapshotRange: (range) => this.#snapshotRange(range) }),
@@ -520,15 +507,6 @@ export class SqliteStore implements ServiceStore {
     await database?.own.journal.prepareTally(database.yieldTurn);
   }
 
-  async #strandedRows(range: KeyRange): Promise<StrandedRows[]> {
-    const database = await this.#file.attached();
-    const { version = 0 } = database?.own.summary.header ?? {};
-    if (database === undefined || version === 0 || !isPartial(range)) return [];
-    const tally = new StrandedTally(range);
-    await tallyRows(database, withKeys(schemaOf(versionAt(this.#versions, version)).tables), tally);
-    return tally.tables;
-  }
-
   async *#snapshotRange(range: KeyRange): AsyncGenerator<Uint8Array> {
     const { files } = await this.#file.insist(() => this.#file.created());
     try {
@@ -581,8 +559,7 @@ export class SqliteStore implements ServiceStore {
         const lostCount = await open.changeRange(database, change).catch((error: unknown) => {
           throw abandonTransaction(database.connection, error);
         });
-        reportDeleted(this.#instance, lostCount);
-        this.#migrator.forgetNeed();
+        this.#migrator.noteRangeChange(lostCount);
         void database.upkeep.shrink();
         return true;
       });

@@ -13,9 +13,11 @@ import { defineMachine } from '../../src/index.ts';
 import type { ObservedEvent } from '../../src/ports/observer.ts';
 import { instanceOf } from '../../src/services/machine.ts';
 import { type Database, sqlite } from '../../src/sqlite/index.ts';
+import { logReserveBytes } from '../../src/sqlite/migrations/space-check.ts';
 import { SqlProcess } from '../../src/sqlite/processes/sql-process.ts';
 import { bytesOfSnapshot } from '../../src/testing/snapshot-bytes.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
+import { freeBytesMin } from '../../src/wal/segment/room.ts';
 import { anything, type SqliteReplica, sqliteReplica } from '../support/sqlite-replica.ts';
 
 const root = mkdtempSync(join(tmpdir(), 'kommander-dry-runs-'));
@@ -249,6 +251,10 @@ function setFree(t: TestContext, freeMebibytes: number | undefined): void {
     syncBuiltinESMExports();
   });
 }
+
+test('a dry run leaves the log store as much as that keeps free', () => {
+  assert.equal(logReserveBytes, freeBytesMin);
+});
 
 const lacksSpace = /does not fit on the disk: .* at least \d/;
 

@@ -6,10 +6,10 @@
 
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { KommanderError } from '../../base/errors.ts';
+import { turnJournalOff } from '../../base/no-journal.ts';
 import { messageOf } from '../../base/thrown.ts';
 import { sizeText } from '../../base/wording.ts';
 import type { TableShape } from '../../http/operators/services/imports.ts';
-import { turnJournalOff } from '../../sqlite/no-journal.ts';
 import { loadSqlite, sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
 import { sqlValueOf } from '../sql-values.ts';
 import type { Row } from './cells.ts';

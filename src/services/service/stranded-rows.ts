@@ -4,7 +4,7 @@
 // so that earlier logs replay as they ran.
 
 import { assert } from '../../base/assert.ts';
-import type { KeyRange, StrandedRows } from '../../ports/state-machine.ts';
+import { type KeyRange, type StrandedRows, strandedText } from '../../ports/state-machine.ts';
 import { Hash } from '../data/hash.ts';
 import type { Instance } from '../instance.ts';
 
@@ -79,9 +79,4 @@ export function reportDeleted(
     name: 'stranded-rows-deleted',
     fields: { partitionId, count, advice },
   });
-}
-
-/** As in `3 rows of "emails"`. */
-export function strandedText({ table, count }: StrandedRows): string {
-  return `${count} ${count === 1 ? 'row' : 'rows'} of ${table === '' ? 'the state' : `"${table}"`}`;
 }

@@ -23,14 +23,15 @@ import {
   serviceStepCodec,
   serviceStepType,
 } from '../../ports/service-steps.ts';
-import type { CommittedEntry, KeyRange } from '../../ports/state-machine.ts';
+import type { CommittedEntry, KeyRange, StrandedRows } from '../../ports/state-machine.ts';
 import type { Instance } from '../../services/instance.ts';
 import { runAndReportIfSlow } from '../../services/service/blocked-loop.ts';
-import { isPartial } from '../../services/service/stranded-rows.ts';
+import { isPartial, reportDeleted, StrandedTally } from '../../services/service/stranded-rows.ts';
 import {
   lastNumberOf,
   type Version,
   type Versions,
+  versionAt,
   versionsBetween,
 } from '../../services/service/versions.ts';
 import { systemClock } from '../../time/system-clock.ts';
@@ -38,15 +39,16 @@ import type { DatabaseFile, Opened } from '../database-file.ts';
 import { isLocked } from '../health.ts';
 import { tryVersion } from '../open-database.ts';
 import { ProcessFailure, processObstacle } from '../processes/sql-process.ts';
-import type { Span } from '../schema.ts';
+import { type Span, schemaOf } from '../schema.ts';
 import { statementsOf } from '../sql.ts';
+import { tallyRows, withKeys } from '../stranded-rows.ts';
 import { dryRunInProcess } from './dry-run.ts';
 import { type DryRunChecks, dryRunStages } from './dry-run-checks.ts';
 import { canFailOnRows } from './hazards.ts';
 import type { Job } from './in-place.ts';
 import { KeyCheck, mayRekeyRows } from './key-check.ts';
 import { type RemoteConnection, withRemote } from './remote.ts';
-import { type PassedNeeds, passedNeedsOf, SpaceCheck } from './space-check.ts';
+import { type PassedNeeds, SpaceCheck } from './space-check.ts';
 import { MigrationTiming } from './step-durations.ts';
 import { type StandIn, switchRemotely } from './switch.ts';
 
@@ -123,7 +125,7 @@ export class Migrator {
     const database = await this.#file.attached();
     const span = { from: database?.own.summary.header.version ?? 0, to };
     if (database === undefined || span.from === 0 || span.from >= to) return;
-    this.forgetNeed();
+    this.#forgetNeed();
     const isEmpty = this.#kindsOf(span).every((kind) => kind === 'none');
     const keys = isPartial(range) ? new KeyCheck(database, span, range) : undefined;
     const space = database.files.isKept ? new SpaceCheck(database, this.#passedNeeds()) : undefined;
@@ -143,12 +145,12 @@ export class Migrator {
       else if (!(await this.#runInProcess(span, dryRun.signal, attempt)))
         await this.#tryInline(database, checks);
       await keys?.judge();
+      const isPending = (): boolean =>
+        database.connection.failure === undefined &&
+        database.own.summary.header.version === span.from &&
+        to <= this.#versions.newest.number;
       if (space?.need !== undefined)
-        this.#passedNeeds().set(this.#instance.partitionId ?? 0, {
-          ...space.need,
-          ...span,
-          database,
-        });
+        this.#passedNeeds().set(this.#instance.partitionId ?? 0, { ...space.need, isPending });
     } catch (error) {
       if (isOvertaken()) throw databaseChangedError();
       if (isLocked(error))
@@ -160,13 +162,32 @@ export class Migrator {
     }
   }
 
+  /** Counts the rows that migrations have left outside `range`, while entries are applied. */
+  async strandedRows(range: KeyRange): Promise<StrandedRows[]> {
+    const database = await this.#file.attached();
+    const { version = 0 } = database?.own.summary.header ?? {};
+    if (database === undefined || version === 0 || !isPartial(range)) return [];
+    const tally = new StrandedTally(range);
+    await tallyRows(database, withKeys(schemaOf(versionAt(this.#versions, version)).tables), tally);
+    return tally.tables;
+  }
+
+  /** Call it after a split or merge. @param lostCount the stranded rows that it has deleted */
+  noteRangeChange(lostCount: number): void {
+    reportDeleted(this.#instance, lostCount);
+    this.#forgetNeed();
+  }
+
   /** The space that the last dry run has found is no longer held against other partitions. */
-  forgetNeed(): void {
+  #forgetNeed(): void {
     this.#passedNeeds().delete(this.#instance.partitionId ?? 0);
   }
 
   #passedNeeds(): PassedNeeds {
-    return passedNeedsOf(this.#instance.home ?? this);
+    const { home } = this.#instance;
+    if (home === undefined) return new Map();
+    home.switchNeeds ??= new Map();
+    return home.switchNeeds;
   }
 
   /**

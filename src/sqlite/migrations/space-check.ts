@@ -9,25 +9,21 @@
 import { statSync } from 'node:fs';
 import { assert } from '../../base/assert.ts';
 import { sizeText } from '../../base/wording.ts';
-import { freeBytesMin } from '../../wal/segment/room.ts';
+import type { SwitchNeed } from '../../services/instance.ts';
 import { freeBytesOf } from '../files.ts';
 import type { Check } from '../migration-stages.ts';
 import type { OpenDatabase } from '../open-database.ts';
-import type { Span } from '../schema.ts';
 import { libraryPrefix } from '../sql.ts';
 import { walLimits } from '../write-ahead-log.ts';
 import { remoteLimits } from './remote.ts';
 
-/** The space that the switch of one partition takes. */
-interface Need {
-  /** What stays in use afterwards. */
-  readonly keptBytes: number;
-  /** What the write-ahead log takes besides, until its checkpoint. */
-  readonly briefBytes: number;
-}
+type Need = Omit<SwitchNeed, 'isPending'>;
 
 /** By partition, the needs of a node's migrations that have passed their dry runs. */
-export type PassedNeeds = Map<number, Need & Span & { readonly database: OpenDatabase }>;
+export type PassedNeeds = Map<number, SwitchNeed>;
+
+/** The log store takes no writes with less free space than this. */
+export const logReserveBytes = 8_388_608;
 
 interface Pages {
   readonly count: number;
@@ -48,15 +44,6 @@ const pagesPerSpill = 256;
  */
 const spillSql = `WITH RECURSIVE n (at) AS (SELECT 1 UNION ALL SELECT at + 1 FROM n WHERE at < ${pagesPerSpill})
   SELECT count((SELECT 1 FROM ${libraryPrefix}_results WHERE last_index = -at)) FROM n`;
-
-const needsByNode = new WeakMap<object, PassedNeeds>();
-
-/** @param home is the same object for all stores of a node */
-export function passedNeedsOf(home: object): PassedNeeds {
-  const needs: PassedNeeds = needsByNode.get(home) ?? new Map();
-  needsByNode.set(home, needs);
-  return needs;
-}
 
 /** The check of one dry run. Each attempt calls `begin`, and then runs `checksAfter`. */
 export class SpaceCheck {
@@ -138,11 +125,9 @@ export class SpaceCheck {
    * another, so their growth adds up, but their brief needs do not.
    */
   #otherNeeds(): Need {
-    let [keptBytes, briefBytes] = [freeBytesMin, 0];
-    for (const [id, { database, from, to, ...need }] of this.#passedNeeds) {
-      const { connection, own, versions } = database;
-      const isOpen = connection.failure === undefined;
-      if (isOpen && own.summary.header.version === from && to <= versions.newest.number) {
+    let [keptBytes, briefBytes] = [logReserveBytes, 0];
+    for (const [id, need] of this.#passedNeeds) {
+      if (need.isPending()) {
         keptBytes += need.keptBytes;
         briefBytes = Math.max(briefBytes, need.briefBytes);
       } else this.#passedNeeds.delete(id);

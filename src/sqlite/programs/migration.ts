@@ -3,9 +3,9 @@
 
 import { createHash } from 'node:crypto';
 import { DatabaseSync, type StatementSync } from 'node:sqlite';
+import { turnJournalOff } from '../../base/no-journal.ts';
 import { replaceFunctions } from '../functions.ts';
 import type { Values } from '../migrations/remote.ts';
-import { turnJournalOff } from '../no-journal.ts';
 import { thrownOf } from '../processes/protocol.ts';
 import { serve } from './serve.ts';
 

@@ -2,8 +2,8 @@
 // them, and they keep their partition from being merged.
 
 import { machineField } from '../../../cluster/partition-map.ts';
+import { strandedText } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { strandedText } from '../../../services/service/stranded-rows.ts';
 import { currentCount, machineNameOf, strandedAdvice } from '../../replica/index.ts';
 import type { Finding } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';

@@ -4,9 +4,8 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { partitionBusy, partitionRefused } from '../../../cluster/map-commands.ts';
-import type { StrandedRows } from '../../../ports/state-machine.ts';
+import { type StrandedRows, strandedText } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { strandedText } from '../../../services/service/stranded-rows.ts';
 import { askPeers, isUnknownCall, poll } from '../../peers/index.ts';
 import { callLeader, partitionOf, strandedAdvice, strandedTopic } from '../../replica/index.ts';
 import { nowMs } from '../../shared/index.ts';

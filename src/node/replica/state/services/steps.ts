@@ -66,7 +66,7 @@ export interface ServiceSteps<Partition> {
     number,
     { readonly request: MigrationRequest; untilTick: number }
   >;
-  /** Set while the stranded rows of all replicas are being counted (`stranded-rows.ts`). */
+  /** Set while the stranded rows of all replicas are being counted (`stranded-count.ts`). */
   strandedReview: Promise<void> | undefined;
 }
 
@@ -166,7 +166,7 @@ export interface DryRun {
 }
 
 /** The rows of a replica whose keys belong to other partitions. */
-export interface StrandedCount {
+interface StrandedCount {
   /** Empty if there are none. */
   readonly tables: readonly StrandedRows[];
   /** The versions of the service and of the range, and the last applied entry, at its beginning. */

@@ -3,7 +3,7 @@
 // `kommander explain` names them. A count reads every key, so it is made only on demand, and kept
 // in `versionState.stranded`. It changes nothing that a replica stores.
 
-import { assert } from '../../../../base/assert.ts';
+import { assert } from '../../../base/assert.ts';
 import {
   type Codec,
   extensible,
@@ -12,21 +12,19 @@ import {
   record,
   text,
   whole,
-} from '../../../../base/codec.ts';
-import { messageOf } from '../../../../base/thrown.ts';
-import { waitAtMost } from '../../../../base/wait-unless.ts';
-import { keyRange } from '../../../../cluster/hash-ranges.ts';
-import { partitionBusy } from '../../../../cluster/map-commands.ts';
-import type { StrandedRows } from '../../../../ports/state-machine.ts';
-import type { PartitionId } from '../../../../ports/wal.ts';
-import type { Topic } from '../../../peers/index.ts';
-import { nowMs } from '../../../shared/index.ts';
-import { ownRangeOf } from '../../ranges/own-range.ts';
-import { isRestoring } from '../../state/apply.ts';
-import type { Replicas } from '../../state/context.ts';
-import { hasReplica, type Partition } from '../../state/partition.ts';
-import type { StrandedCount } from '../../state/services/steps.ts';
-import { comesWithRelease } from './survey.ts';
+} from '../../../base/codec.ts';
+import { messageOf } from '../../../base/thrown.ts';
+import { waitAtMost } from '../../../base/wait-unless.ts';
+import { keyRange } from '../../../cluster/hash-ranges.ts';
+import { partitionBusy } from '../../../cluster/map-commands.ts';
+import type { StrandedRows } from '../../../ports/state-machine.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import type { Topic } from '../../peers/index.ts';
+import { nowMs } from '../../shared/index.ts';
+import { isRestoring } from '../state/apply.ts';
+import type { Replicas } from '../state/context.ts';
+import { hasReplica, type Partition } from '../state/partition.ts';
+import { ownRangeOf } from './own-range.ts';
 
 /** A count keeps the tables with the most stranded rows. */
 const tablesMax = 16;
@@ -40,6 +38,8 @@ export const strandedRowsCodec: Codec<readonly StrandedRows[]> = list(
   record<StrandedRows>({ table: text, count: whole }),
   tablesMax,
 );
+
+type StrandedCount = NonNullable<Partition['versionState']>['stranded'];
 
 interface CountRequest {
   readonly partitionId: PartitionId;
@@ -85,7 +85,7 @@ export const strandedTopic: Topic<CountRequest, CountResponse, Replicas> = {
 };
 
 /** The last count, unless the replica has got other keys or another version since. */
-export function currentCount({ versionState, keyRange }: Partition): StrandedCount | undefined {
+export function currentCount({ versionState, keyRange }: Partition): StrandedCount {
   const count = versionState?.stranded;
   const isCurrent =
     count?.version === versionState?.facts.version &&
@@ -118,10 +118,10 @@ export function reviewStranded(replicas: Replicas): Promise<void> {
   return serviceSteps.strandedReview;
 }
 
-function mayHaveStranded(partition: Partition): boolean {
-  const { machine, versionState } = partition;
-  const hasRows = (versionState?.facts.version ?? 0) > 0;
-  return hasRows && machine?._strandedRows !== undefined && !comesWithRelease(partition);
+/** The services that come with Kommander never change keys. */
+function mayHaveStranded({ machine, versionState }: Partition): boolean {
+  const { version = 0, isBuiltIn, isWorkflows } = versionState?.facts ?? {};
+  return version > 0 && machine?._strandedRows !== undefined && !isBuiltIn && !isWorkflows;
 }
 
 /**
