@@ -24,7 +24,7 @@ const counters = {
   blocked: 'a key stayed in its version, because the node of a replica was lost permanently',
   sqlite: 'runs with the state in SQLite',
   copied: 'a row that a migration had copied under another key was looked up',
-  late: "a key was marked just after the leader's dry run",
+  late: 'a key was marked just after the dry runs',
   refused: 'a key stayed in its version, because a dry run had failed',
 } as const;
 type Run = ModelRun<keyof typeof counters>;
@@ -219,7 +219,7 @@ export const model: Model<StateMachine, keyof typeof counters> = {
     // A merge of partitions in different versions has no final dry run, so it is promised nothing
     // about the rows of the last moment.
     const { hasRanges } = run.settings;
-    // In such a run, the only mark is written just after the leader's dry run has passed.
+    // In such a run, the only mark is written just after the dry runs of all nodes have passed.
     let awaitsLateMark = !hasRanges && twist !== 'ignores' && run.random.below(2) === 0;
     const marksUntil = hasRanges ? 0.2 : Number(!awaitsLateMark);
     let isDeletable = false;
@@ -231,15 +231,15 @@ export const model: Model<StateMachine, keyof typeof counters> = {
     /** The newest open process of each node, and its build. */
     const opened = new Map<string, { readonly process: ModelProcess; readonly build: Build }>();
     const calls = Array.from({ length: keyCount }, () => ({ begun: 0, done: 0 }));
+    const passedIds = new Set<string>();
     const markLate = (nodeId: string): void => {
       const { process, build } = opened.get(nodeId) ?? {};
-      const key = run.key(0);
-      if (!awaitsLateMark || !build || !process?.node.isLeader(process.node.partitionOf(key)))
-        return;
+      const isLast = passedIds.add(nodeId).size >= opened.size;
+      if (!awaitsLateMark || !isLast || !process || !build) return;
       awaitsLateMark = false;
       run.count('late');
       // The mark need not succeed.
-      void Promise.allSettled([process.node.service(build.service).toggleMark(key)]);
+      void Promise.allSettled([process.node.service(build.service).toggleMark(run.key(0))]);
     };
     return {
       ...serviceParts(
