@@ -1,7 +1,7 @@
 // Counts the rows of a replica whose keys belong to another partition. A migration of an earlier
 // release may have left them there. A merge would delete them, so it asks first, and
 // `kommander explain` names them. A count reads every key, so it is made only on demand, and kept
-// in `versionState.stranded`. It changes nothing that a replica stores.
+// in `keyRange.stranded`. It changes nothing that a replica stores.
 
 import { assert } from '../../../base/assert.ts';
 import {
@@ -24,6 +24,7 @@ import { nowMs } from '../../shared/index.ts';
 import { isRestoring } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
+import type { StrandedCount } from '../state/ranges.ts';
 import { ownRangeOf } from './own-range.ts';
 
 /** A count keeps the tables with the most stranded rows. */
@@ -38,8 +39,6 @@ export const strandedRowsCodec: Codec<readonly StrandedRows[]> = list(
   record<StrandedRows>({ table: text, count: whole }),
   tablesMax,
 );
-
-type StrandedCount = NonNullable<Partition['versionState']>['stranded'];
 
 interface CountRequest {
   readonly partitionId: PartitionId;
@@ -85,8 +84,8 @@ export const strandedTopic: Topic<CountRequest, CountResponse, Replicas> = {
 };
 
 /** The last count, unless the replica has got other keys or another version since. */
-export function currentCount({ versionState, keyRange }: Partition): StrandedCount {
-  const count = versionState?.stranded;
+export function currentCount({ versionState, keyRange }: Partition): StrandedCount | undefined {
+  const count = keyRange.stranded;
   const isCurrent =
     count?.version === versionState?.facts.version &&
     count?.rangeVersion === keyRange.applied.version;
@@ -98,7 +97,7 @@ export function currentCount({ versionState, keyRange }: Partition): StrandedCou
  * in bulk, so a replica without any is not counted again in its version. Never rejects.
  */
 export function reviewStranded(replicas: Replicas): Promise<void> {
-  const { serviceSteps, partitions, node } = replicas;
+  const { ranges, partitions, node } = replicas;
   const isDue = (partition: Partition): boolean => {
     const count = currentCount(partition);
     if (count === undefined) return mayHaveStranded(partition);
@@ -112,10 +111,10 @@ export function reviewStranded(replicas: Replicas): Promise<void> {
         // A replica that cannot be read has a finding of its own, and is asked again next time.
         await Promise.allSettled([countStranded(replicas, partition)]);
   };
-  serviceSteps.strandedReview ??= review().finally(() => {
-    serviceSteps.strandedReview = undefined;
+  ranges.strandedReview ??= review().finally(() => {
+    ranges.strandedReview = undefined;
   });
-  return serviceSteps.strandedReview;
+  return ranges.strandedReview;
 }
 
 /** The services that come with Kommander never change keys. */
@@ -151,13 +150,13 @@ function countStranded(replicas: Replicas, partition: Partition): Promise<void> 
         .slice(0, tablesMax)
         .map((each) => ({ ...each, table: each.table.toWellFormed() }));
       const durationMs = nowMs(replicas) - beganMs;
-      versionState.stranded = { tables, version, rangeVersion, index, beganMs, durationMs };
+      ranging.stranded = { tables, version, rangeVersion, index, beganMs, durationMs };
     } catch (error) {
       if (!isOvertaken()) throw partitionBusy(id, `its keys cannot be read: ${messageOf(error)}`);
     }
   };
-  versionState.pendingCount ??= count().finally(() => {
-    versionState.pendingCount = undefined;
+  ranging.pendingCount ??= count().finally(() => {
+    ranging.pendingCount = undefined;
   });
-  return versionState.pendingCount;
+  return ranging.pendingCount;
 }

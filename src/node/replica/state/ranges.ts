@@ -1,6 +1,7 @@
 // The state that a partition keeps about its range of keys, which splits and merges change. In
 // both, the source partition gives a range, and the target takes it.
 
+import type { StrandedRows } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { AppendEntries, LogIndex, Term } from '../../../raft/types.ts';
@@ -12,6 +13,9 @@ export const firstRangeState: RangeState = { version: 0, sealedFor: undefined, i
 export interface KeyRangeState {
   /** The version of the range as applied, and whether it is frozen for a merge or emptied. */
   applied: RangeState;
+  /** The most recent count of stranded rows that has ended, and the one that is under way. */
+  stranded?: StrandedCount;
+  pendingCount?: Promise<void> | undefined;
   /** The log index from which `applied` is known to be valid. */
   sinceIndex: LogIndex;
   /** The state machine is giving or taking a range, and must not be read. */
@@ -62,6 +66,8 @@ export function noteRange(ranging: KeyRangeState, applied: RangeState, sinceInde
 
 /** What a node keeps for the splits and merges of all its partitions. */
 export interface NodeRanges<Partition> {
+  /** Set while the stranded rows of all replicas are being counted (`stranded-count.ts`). */
+  strandedReview?: Promise<void> | undefined;
   /** New partitions in which this node campaigns without waiting, and until which tick. */
   readonly immediateCampaigns: Map<Partition, number>;
   /** Partitions that have left the map, until their data is gone. */
@@ -102,4 +108,16 @@ export function newNodeRanges<Partition>(
  */
 export function closeForReads({ keyRange }: { readonly keyRange: KeyRangeState }): void {
   noteRange(keyRange, firstRangeState, keyRange.sinceIndex);
+}
+
+/** The rows of a replica whose keys belong to other partitions. */
+export interface StrandedCount {
+  /** Empty if there are none. */
+  readonly tables: readonly StrandedRows[];
+  /** The versions of the service and of the range, and the last applied entry, at its beginning. */
+  readonly version: number;
+  readonly rangeVersion: number;
+  readonly index: LogIndex;
+  readonly beganMs: number;
+  readonly durationMs: number;
 }

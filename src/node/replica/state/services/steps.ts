@@ -5,7 +5,6 @@
 
 import type { MigrationRequest } from '../../../../ports/builds.ts';
 import type { Agenda } from '../../../../ports/service-steps.ts';
-import type { StrandedRows } from '../../../../ports/state-machine.ts';
 import type { NodeId } from '../../../../ports/transport.ts';
 import type { PartitionId } from '../../../../ports/wal.ts';
 import type { LogIndex, ReplicaId, Term } from '../../../../raft/types.ts';
@@ -66,8 +65,6 @@ export interface ServiceSteps<Partition> {
     number,
     { readonly request: MigrationRequest; untilTick: number }
   >;
-  /** Set while the stranded rows of all replicas are being counted (`stranded-count.ts`). */
-  strandedReview: Promise<void> | undefined;
 }
 
 /** A migration that a replica is running: a dry run (`trial`), or the real switch of version. */
@@ -115,7 +112,6 @@ export function newServiceSteps<Partition>(): ServiceSteps<Partition> {
     storingNumbers: undefined,
     buildStates: new Map(),
     migrationRequests: new Map(),
-    strandedReview: undefined,
   };
 }
 
@@ -132,9 +128,6 @@ export interface VersionState {
   dryRun: DryRun | undefined;
   /** The dry run that is under way. */
   pendingDryRun: Promise<void> | undefined;
-  /** The most recent count of stranded rows that has ended, and the one that is under way. */
-  stranded?: StrandedCount;
-  pendingCount?: Promise<void> | undefined;
   /**
    * The leader appends nothing between the start of its final dry run (`last-dry-run.ts`) and the
    * switch, so that the switch migrates the state that was tested. This is the term of that pause.
@@ -162,18 +155,6 @@ export interface DryRun {
   /** The last entry of the state that was tried. */
   readonly index: LogIndex;
   readonly endedMs: number;
-  readonly durationMs: number;
-}
-
-/** The rows of a replica whose keys belong to other partitions. */
-interface StrandedCount {
-  /** Empty if there are none. */
-  readonly tables: readonly StrandedRows[];
-  /** The versions of the service and of the range, and the last applied entry, at its beginning. */
-  readonly version: number;
-  readonly rangeVersion: number;
-  readonly index: LogIndex;
-  readonly beganMs: number;
   readonly durationMs: number;
 }
 
