@@ -74,7 +74,7 @@ async function runLog(seed: number, kinds: readonly (typeof stores)[number][], r
 
   async function apply(input: ProposalInput): Promise<void> {
     const place = { partitionId: 1, index: ++index, term: 1, timestamp: timestampAt(timeMs) };
-    const wasSweeping = isSweeping();
+    const [wasSweeping, before] = [isSweeping(), eventsOf(store)];
     const results: unknown[] = [];
     for (const each of machines) {
       const applying = () => results.push(each.apply([{ ...place, ...input, restored: false }]));
@@ -86,6 +86,9 @@ async function runLog(seed: number, kinds: readonly (typeof stores)[number][], r
     const kept = eventsOf(store);
     emitted.push(...kept.filter(({ position }) => position > (emitted.at(-1)?.position ?? 0)));
     checkKept(kept);
+    const dropped = before.filter(({ position }) => !kept.some((it) => it.position === position));
+    const span = (dropped.at(-1)?.position ?? 0) - (dropped[0]?.position ?? 0);
+    assert.ok(bytesOf(dropped) <= lowered.stepBytes && span < lowered.stepPositions);
     if (isSweeping()) reached.add('paused');
     if (!(result instanceof Failure) || result.error.code !== 'STATE_FULL') return;
     reached.add('refused');
