@@ -14,7 +14,7 @@ import type { Files } from './files/files.ts';
 import { type CleanedStore, newCleaner } from './segment/cleaner.ts';
 import { readEntries } from './segment/entries.ts';
 import { findStore, metadataValue } from './segment/open.ts';
-import { checkFreeSpace, cleaningBytesOf } from './segment/room.ts';
+import { checkFreeSpace, keptFreeBytesOf, smallSnapshotBytes } from './segment/room.ts';
 import { closeFile, newStore, type SegmentStore } from './segment/store.ts';
 import { markCleanShutdown, writeBatch } from './segment/write.ts';
 import { fileSnapshots } from './snapshots/snapshot-files.ts';
@@ -56,18 +56,28 @@ export function segmentWal(options: SegmentWalOptions): Wal {
   ]);
   const { segmentBytes } = settingsOf(optionTable, { segmentBytes: options.segmentBytes });
   const files = options.files ?? nodeFiles(path, segmentFormat);
-  let cleaningBytes = (): number => 0;
+  let opened: CleanedStore | undefined;
+  const checkSnapshotSpace = (byteLength: number, writtenBytes: number): void => {
+    const isSmall = writtenBytes + byteLength <= smallSnapshotBytes;
+    const keptBytes = isSmall ? smallSnapshotBytes : keptFreeBytesOf(opened?.segments);
+    try {
+      checkFreeSpace({ files, path }, byteLength + keptBytes);
+    } catch (error) {
+      if (opened !== undefined) opened.cleaner.need.hasRefused = true;
+      throw error;
+    }
+  };
   const wal = storeShell<CleanedStore>({
     path,
     snapshots: fileSnapshots(
       options.snapshotFiles ?? directoryFiles(path, 'snapshots'),
-      (byteLength) => checkFreeSpace({ files, path }, byteLength + cleaningBytes()),
+      checkSnapshotSpace,
     ),
     isOnDisk: options.files === undefined,
     async open(events) {
       const { segments, contents } = await openSegments(files, { path, segmentBytes }, events);
-      cleaningBytes = () => cleaningBytesOf(segments);
-      return { store: { segments, cleaner: newCleaner(segments), events }, contents };
+      opened = { segments, cleaner: newCleaner(segments), events };
+      return { store: opened, contents };
     },
     stored: ({ segments }, partitionId) => segments.partitions.get(partitionId)?.stored,
     blockedMs: () => files.blockedMs?.(),

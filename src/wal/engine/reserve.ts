@@ -6,17 +6,19 @@ import type { WalBatch } from '../../ports/wal.ts';
 import { payloadBytesOf } from '../../raft/types.ts';
 
 /**
- * Maximum size of metadata in a batch that may use the reserve. The partition map is the largest.
+ * Maximum size of metadata and bases in a batch that may use the reserve. The partition map is the
+ * largest.
  */
 const metadataBytesMax = 524_288;
 
 /**
- * Whether a batch has no data of the application, but only what a node needs to start, vote and
- * lead: terms, votes, the first entry of a leader, metadata. Such a batch may use the reserve, so
- * that a node on a full disk can continue to serve reads.
+ * Whether a batch has no data of the application, but only what a node needs to start, vote, lead
+ * and shorten its logs: terms, votes, the first entry of a leader, metadata, bases. Such a batch
+ * may use the reserve, so that a node on a full disk can still serve reads and free space.
  */
-export function isEssential({ writes, meta }: WalBatch): boolean {
-  return logBytesOf(writes) === 0 && metadataBytes(meta) <= metadataBytesMax;
+export function isEssential(batch: WalBatch): boolean {
+  for (const { entries } of batch.writes) if (payloadBytesOf(entries) > 0) return false;
+  return contentBytes(batch) <= metadataBytesMax;
 }
 
 function metadataBytes(meta: WalBatch['meta']): number {

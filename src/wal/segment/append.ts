@@ -51,6 +51,7 @@ export async function appendBatch(
   // the next one if it was created in advance, and an old file that is kept for reuse.
   for (;;) {
     if (!hasRoom(store, need)) await makeRoom(store, need);
+    assert(!store.isExhausted, 'a segment that has found the disk full takes no more batches');
     const byteLength = await appendRecords(store, records);
     if (byteLength !== undefined) return byteLength;
   }
@@ -66,6 +67,7 @@ export async function appendRecords(
   given: readonly StreamRecord[],
 ): Promise<number | undefined> {
   const segment = must(store.segments.at(-1), 'there is room in a segment');
+  assert(!store.isSealed, 'nothing is written into a segment after its footer');
   const { endOffset, lastCrc, lastBatch, syncedBatch, oldestNeeded } = store;
   const isRecorded = store.recordedOldest === oldestNeeded && given.length > 0;
   const records = isRecorded ? given : [oldestNeededRecord(oldestNeeded), ...given];

@@ -14,7 +14,7 @@ import {
   simulatedFiles,
 } from '../../testing/simulation/platform/simulated-files.ts';
 import { segmentWal } from '../segment.ts';
-import { freeBytesMin } from './room.ts';
+import { freeBytesMin, smallSnapshotBytes } from './room.ts';
 
 const segmentBytes = 65_536;
 /** An entry with its headers takes a sixteenth of a segment. */
@@ -42,7 +42,9 @@ async function openLog() {
     async afterStep() {},
   };
   const files = simulatedFiles(seededRandom(1));
-  const wal = segmentWal({ path: 'simulated', segmentBytes, files: files.attach(disk) });
+  const snapshotFiles = simulatedFiles(seededRandom(1)).attach(disk);
+  const options = { path: 'simulated', segmentBytes, snapshotFiles };
+  const wal = segmentWal({ ...options, files: files.attach(disk) });
   await wal.open();
   const logs = new Map<number, { compacted: number; last: number }>();
   const logOf = (id: number) => logs.get(id) ?? { compacted: 0, last: 0 };
@@ -72,11 +74,20 @@ async function openLog() {
       await write(id, Array.from({ length: count }, runOf));
       logs.set(id, { compacted, last: last + count });
     },
-    async compact(id: number) {
+    async compact(id: number, data?: Uint8Array) {
       const { last: index } = logOf(id);
-      const base = { index, term: 1, confState: membersOf([1]), data: undefined };
+      const base = { index, term: 1, confState: membersOf([1]), data };
       await write(id, [{ base, compactThroughIndex: index }]);
       logs.set(id, { compacted: index, last: index });
+    },
+    async storeSnapshot(byteCount: number) {
+      const writer = await wal.snapshots.create('state');
+      await writer.append(new Uint8Array(byteCount));
+      await writer.finish();
+    },
+    /** Leaves the disk so much more than the store keeps free. */
+    leaveRoom(bytes: number) {
+      files.capacityBytes = files.usedBytes() + freeBytesMin + segmentBytes + bytes;
     },
     /** Waits until the store has stopped using the disk. */
     async rest() {
@@ -184,6 +195,92 @@ test('an idle store comes to rest although copying cannot free its dead space', 
   assert.equal((await log.wal.open()).meta.size, 24);
   await log.wal.close();
 });
+
+/** Too little of it is dead for a disk with ample space. */
+async function withFewDeadFiles() {
+  const log = await behindQuietPartition(12, 6);
+  await log.compact(1);
+  await log.rest();
+  assert.ok(log.files.contents().has('0000000001.segment'));
+  return log;
+}
+
+test('dead files are freed before the disk refuses a batch (slow)', async () => {
+  const log = await withFewDeadFiles();
+  log.leaveRoom(2 * segmentBytes);
+  for (let count = 0; count < 200; count++) {
+    await log.append(1, 2);
+    if (count % 8 === 0) await log.compact(1);
+    await log.rest();
+  }
+  await log.checkAfterRestart();
+});
+
+test('a batch that is too large for the disk has the dead files freed', async () => {
+  const log = await withFewDeadFiles();
+  log.leaveRoom(3 * segmentBytes);
+  await assert.rejects(log.append(1, 64), { code: 'DISK_FULL' });
+  await log.rest();
+  await log.append(1, 64);
+  await log.checkAfterRestart();
+});
+
+test('a snapshot that is too large for the disk has the dead files freed', async () => {
+  const log = await withFewDeadFiles();
+  log.leaveRoom(3 * segmentBytes);
+  await assert.rejects(log.storeSnapshot(2 * smallSnapshotBytes), { code: 'DISK_FULL' });
+  await log.append(1, 1);
+  await log.rest();
+  await log.storeSnapshot(2 * smallSnapshotBytes);
+});
+
+test('a disk that refuses entries takes a small snapshot and its base', async () => {
+  const log = await behindQuietPartition(0, 6);
+  await log.rest();
+  log.leaveRoom(-2 * segmentBytes);
+  await assert.rejects(log.append(1, 1), { code: 'DISK_FULL' });
+  await assert.rejects(log.storeSnapshot(smallSnapshotBytes), { code: 'DISK_FULL' });
+  await log.storeSnapshot(smallSnapshotBytes / 2);
+  await log.compact(1, new Uint8Array(100));
+  await log.rest();
+  await log.append(1, 1);
+  await log.checkAfterRestart();
+});
+
+test('a store that refuses batches comes to rest although copying cannot free its dead space', async () => {
+  const log = await openLog();
+  for (let count = 0; count < 24; count++) {
+    const meta = new Map([[`key ${count}`, new Uint8Array(10_000)]]);
+    await log.wal.write({ writes: [], meta, sync: true });
+  }
+  await log.rest();
+  log.leaveRoom(-8 * segmentBytes);
+  await assertRefusalsAreFree(log);
+});
+
+test('a store does not try again and again to copy what cannot fit', async () => {
+  const log = await withFewDeadFiles();
+  await log.wal.close();
+  const { files } = log;
+  // Only the segments stay, and the last of them is too short for the oldest.
+  const isSegment = ([, bytes]: [string, Uint8Array]): boolean => bytes.includes(1);
+  files.restore(new Map([...files.contents()].filter(isSegment)));
+  await log.wal.open();
+  files.capacityBytes = files.usedBytes() + entryBytes;
+  await assertRefusalsAreFree(log);
+});
+
+/** After the first refused batch, further ones cause no work. */
+async function assertRefusalsAreFree(log: Awaited<ReturnType<typeof openLog>>): Promise<void> {
+  const stepCounts = new Set<number>();
+  for (let count = 0; count < 4; count++) {
+    await assert.rejects(log.append(1, 1), { code: 'DISK_FULL' });
+    await log.rest();
+    stepCounts.add(log.disk.stepCount);
+  }
+  assert.equal(stepCounts.size, 1);
+  await log.checkAfterRestart();
+}
 
 test('after a sync of the cleaner has failed, nothing is synced any more', async () => {
   const log = await behindQuietPartition(0, 10);

@@ -7,6 +7,7 @@
 // survivors, are copied to the newest segment in short batches, which take turns with the callers'
 // batches. When the last copy is synced, the victim is retired: its file is removed, or kept as the
 // spare, which a later segment reuses. This goes on in the background until enough is freed.
+// `cleaning-need.ts` decides when cleaning begins and ends.
 
 import { must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
@@ -18,34 +19,19 @@ import { runOf } from '../engine/run-index.ts';
 import type { StoreEvents } from '../engine/store-shell.ts';
 import { readingAhead } from '../files/files.ts';
 import { appendBatch } from './append.ts';
+import {
+  behindBytesAfter,
+  type CleaningNeed,
+  isCleaningDue,
+  newCleaningNeed,
+  noteChanged,
+  noteCopied,
+} from './cleaning-need.ts';
 import { segmentName } from './names.ts';
 import { metadataRecord, recordBytes, StreamKind, type StreamRecord } from './record.ts';
-import {
-  cleaningBytesOf,
-  freeBytesMin,
-  prepareAhead,
-  retireOldest,
-  spaceNeededFor,
-} from './room.ts';
+import { prepareAhead, retireOldest, spaceNeededFor } from './room.ts';
 import { readFrom, type Segment, type SegmentStore, syncLast } from './store.ts';
 
-/** While cleaning is due, the cleaner gets through this many bytes for each byte of a batch. */
-const cleanedPerWritten = 4;
-/**
- * Cleaning is due when the dead data exceeds this share of the live data, plus `deadSegmentsMax`.
- * Even if all live data must be copied first, the dead data has then grown only to the same size.
- */
-const deadShareMax = 1 - 1 / cleanedPerWritten;
-const deadSegmentsMax = 3;
-/**
- * The same limit for an oldest segment that is wholly dead while there already is a spare file.
- * Such a segment is left to wait until it can become the spare, because reusing a file takes half
- * the disk traffic of a new one. A checkpoint of the default size frees about this many segments at
- * once. On a disk that is nearly full, no segment waits.
- */
-const idleSegmentsMax = 5;
-/** Each byte that is written or dies allows the cleaner to copy this many. */
-const copiedPerChanged = 2;
 /** Bytes that are copied in one batch: as many as the cleaner is behind, within these limits. */
 const movedBytesMin = 65_536;
 const movedBytesMax = 1_048_576;
@@ -83,11 +69,7 @@ export interface Cleaner {
   behindBytes: number;
   /** Wakes the batch that waits. */
   onProgress: (() => void) | undefined;
-  /**
-   * What may still be copied. Some dead space returns with every copy, such as the unused ends of
-   * segments, so without this bound the loop might never end.
-   */
-  allowedBytes: number;
+  readonly need: CleaningNeed;
   /** Written since the last batch, for the statistics. */
   writtenBytes: number;
 }
@@ -108,7 +90,7 @@ export function newCleaner(store: SegmentStore): Cleaner {
     damagedSurvivor: undefined,
     behindBytes: 0,
     onProgress: undefined,
-    allowedBytes: store.totalBytes,
+    need: newCleaningNeed(store),
     writtenBytes: 0,
   };
 }
@@ -119,10 +101,8 @@ export function noteBatch(
   batch: { readonly writtenBytes: number; readonly liveBytesBefore: number },
 ): number {
   const changedBytes = batch.writtenBytes + Math.max(0, batch.liveBytesBefore - store.liveBytes);
-  const allowedBytes = cleaner.allowedBytes + copiedPerChanged * changedBytes;
-  cleaner.allowedBytes = Math.min(allowedBytes, store.totalBytes);
-  const isDue = hasTooMuchDead(store, deadSegmentsMax);
-  cleaner.behindBytes = isDue ? cleaner.behindBytes + cleanedPerWritten * batch.writtenBytes : 0;
+  noteChanged(store, cleaner.need, changedBytes);
+  cleaner.behindBytes = behindBytesAfter(store, cleaner.behindBytes, batch.writtenBytes);
   const { writtenBytes } = cleaner;
   cleaner.writtenBytes = 0;
   return writtenBytes;
@@ -184,22 +164,12 @@ function noteProgress(cleaner: Cleaner, bytes: number): void {
 }
 
 function isWorthCleaning({ segments: store, cleaner }: CleanedStore): boolean {
-  const { segments, segmentBytes, hasSpareFile } = store;
+  const { segments } = store;
   const oldest = segments[0];
   if (oldest === undefined || segments.length < 2 || cleaner.isStopped) return false;
   const { damagedSurvivor } = cleaner;
   if (damagedSurvivor !== undefined && isAlive(store, damagedSurvivor, oldest.number)) return false;
-  if (cleaner.allowedBytes <= 0) return false;
-  if (oldest.liveBytes > 0) return hasTooMuchDead(store, deadSegmentsMax);
-  // The oldest segment has no live entries. Take it now if its file is needed as the spare.
-  if (!hasSpareFile || hasTooMuchDead(store, idleSegmentsMax)) return true;
-  const ampleBytes = freeBytesMin + cleaningBytesOf(store) + idleSegmentsMax * segmentBytes;
-  return (store.files.freeBytes?.() ?? Infinity) < ampleBytes;
-}
-
-function hasTooMuchDead(store: SegmentStore, segmentsMax: number): boolean {
-  const { totalBytes, liveBytes, segmentBytes } = store;
-  return totalBytes - liveBytes > deadShareMax * liveBytes + segmentsMax * segmentBytes;
+  return isCleaningDue(store, cleaner.need);
 }
 
 /** Retires the oldest segment, unless the cleaner is stopped or meets damage. @throws DISK_FULL */
@@ -331,7 +301,7 @@ async function writeCopies(open: CleanedStore, records: readonly StreamRecord[])
   const mayUseReserve = restBytes <= need.roomBytes;
   const byteLength = await appendBatch(store, records, { ...need, mayUseReserve, restBytes });
   prepareAhead(store, events);
-  cleaner.allowedBytes -= byteLength;
+  noteCopied(cleaner.need, byteLength);
   cleaner.writtenBytes += byteLength;
   noteProgress(cleaner, byteLength);
 }

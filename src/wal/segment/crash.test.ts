@@ -2,7 +2,8 @@
 // the sync before the answer, among the changes of the directory; unsynced sectors lost, kept and
 // torn; on a disk that is full at times, and whose steps take long enough for others to come
 // between. What was acknowledged is there, what is there was written, and batches are whole.
-// Segments are small, so that they are sealed, recycled and emptied.
+// Segments are small, so that they are sealed, recycled and emptied. Some lives begin on a disk
+// that another program has filled, so that a refused batch starts the cleaner before any write.
 
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
@@ -27,6 +28,7 @@ import {
   simulatedFiles,
 } from '../../testing/simulation/platform/simulated-files.ts';
 import { segmentWal } from '../segment.ts';
+import { freeBytesMin } from './room.ts';
 
 const segmentBytes = 65_536;
 const seeds = seedsOf(6, 2_000);
@@ -104,7 +106,11 @@ async function live(
     await checkEntries(wal, found);
     possible = [found];
     let model = found;
+    const tightCount = random.below(2) * (1 + random.below(8));
+    if (tightCount > 0)
+      files.capacityBytes = files.usedBytes() + random.below(2) * random.below(freeBytesMin);
     for (let count = 0; count < batchesMax; count++) {
+      if (count === tightCount) files.capacityBytes = Number.POSITIVE_INFINITY;
       const batch = randomBatch(random, model, random.below(8) === 0 ? 4_000 : 400);
       const next = copyModel(model);
       writeToModel(next, batch);
@@ -121,6 +127,7 @@ async function live(
     possible = [model];
   };
   await Promise.race([run(), process.died]);
+  files.capacityBytes = Number.POSITIVE_INFINITY;
   return possible;
 }
 

@@ -122,6 +122,9 @@ export function recordBytes(bodyBytes: number): number {
   return aligned(recordHeaderBytes + bodyBytes);
 }
 
+/** The size of an `oldestNeededRecord`. */
+export const oldestNeededBytes: number = recordBytes(4);
+
 function aligned(byteCount: number): number {
   return Math.ceil(byteCount / recordAlignment) * recordAlignment;
 }

@@ -16,7 +16,7 @@ import {
 } from '../../testing/simulation/platform/simulated-files.ts';
 import type { Files } from '../files/files.ts';
 import { segmentWal } from '../segment.ts';
-import { reserveName } from './names.ts';
+import { reserveName, spareName } from './names.ts';
 import { readSegmentStore } from './reader.ts';
 import { encodeBatchRecords, StreamKind } from './record.ts';
 import { freeBytesMin } from './room.ts';
@@ -47,11 +47,14 @@ async function openOnCountingDisk(seed = 1) {
   const disk = {
     isDead: false,
     isFull: false,
+    refusedCount: 0,
     grownBytes: 0,
     readCount: 0,
     async beforeStep(step: FileStep, growthBytes: number) {
-      if (disk.isFull && growthBytes > 0)
+      if (disk.isFull && growthBytes > 0) {
+        assert.ok(++disk.refusedCount < 1_000, 'no write is tried without end');
         throw Object.assign(new Error('full'), { code: 'ENOSPC' });
+      }
       disk.grownBytes += growthBytes;
       if (step === 'read') disk.readCount += 1;
     },
@@ -237,6 +240,47 @@ test('a batch that a full disk refuses in a hole is not stored, and votes still 
     const [stored] = (await wal.open()).partitions;
     assert.deepEqual([stored?.lastIndex, stored?.hardState.term], [lastIndex + 1, 49]);
     assert.ok(files.contents().has(reserveName), 'the reserve is made again');
+    await wal.close();
+  }
+});
+
+test('a cleaner that a refused batch has started writes nothing into a sealed segment', async () => {
+  const { files, wal, write } = await openOnCountingDisk();
+  let index = 0;
+  // With a spare file, the later dead segments wait.
+  while (index < 28) await write(appending(++index, long));
+  await write(compacting(index));
+  const next = '0000000005.segment';
+  while (files.contents().get(next)?.[8] !== 5) await write(appending(++index, long));
+  await wal.close();
+  // A power cut has taken the first batch of the next segment.
+  files.restore(new Map([...files.contents(), [next, new Uint8Array(segmentBytes)]]));
+  await wal.open();
+  files.capacityBytes = files.usedBytes() + segmentBytes;
+  await assert.rejects(write(appending(index, long)), { code: 'DISK_FULL' });
+  await setImmediate();
+  await wal.close();
+  assert.ok(!files.contents().has('0000000003.segment'), 'the cleaner has run');
+  assert.equal((await wal.open()).partitions[0]?.lastIndex, index - 1);
+  await wal.close();
+});
+
+test('the cleaner and the votes leave a segment whose hole a full disk has refused (slow)', async () => {
+  // The last batch ends at every place near the end of a block.
+  for (let byteCount = 100; byteCount < 4_196; byteCount += 24) {
+    const { disk, files, wal, write } = await openOnCountingDisk();
+    for (let index = 1; index <= 26; index++) await write(appending(index, long));
+    await write(appending(27, long.subarray(0, byteCount)));
+    await write(compacting(27));
+    await wal.close();
+    // Without a spare file, the next batch has nowhere to go, and the dead segments wait no longer.
+    await files.attach(disk).remove(spareName);
+    await wal.open();
+    disk.isFull = true;
+    await assert.rejects(write(appending(28, long)), { code: 'DISK_FULL' });
+    await write(voting(1));
+    await wal.close();
+    assert.equal((await wal.open()).partitions[0]?.hardState.term, 1);
     await wal.close();
   }
 });

@@ -23,7 +23,7 @@ import { blockEnd } from '../files/direct-writes.ts';
 import { isOutOfSpace, type StoredFile, usedName } from '../files/files.ts';
 import { allocateEnds, isHoleRefused, wantsHoles } from './holes.ts';
 import { reserveName, segmentName, spareName } from './names.ts';
-import { recordBytes, StreamKind, type StreamRecord } from './record.ts';
+import { oldestNeededBytes, recordBytes, StreamKind, type StreamRecord } from './record.ts';
 import {
   closeFile,
   fileOf,
@@ -49,10 +49,15 @@ const firstBytesMax = 4_194_304;
 /** The reserve is an eighth of a segment, up to this size. */
 const reserveBytesMax = 2_097_152;
 /**
- * What batches and snapshots leave free on the disk: a copy-on-write file system needs space even
- * to overwrite.
+ * What batches and large snapshots leave free on the disk: a copy-on-write file system needs
+ * space even to overwrite.
  */
 export const freeBytesMin = 8_388_608;
+/**
+ * A snapshot up to this size need only leave as much free, because its checkpoint may be all that
+ * can free a full disk. Batches have left it that room beside the cleaner's.
+ */
+export const smallSnapshotBytes: number = freeBytesMin / 2;
 /** What a record adds to the footer at most, unless it is metadata. */
 const footerBytesPerRecord = 148;
 
@@ -68,11 +73,12 @@ export interface SpaceNeed {
   readonly restBytes?: number;
 }
 
+/** Counts the record of the oldest needed segment too, which may go ahead of any batch. */
 export function spaceNeededFor(
   records: readonly StreamRecord[],
   mayUseReserve: boolean,
 ): SpaceNeed {
-  let byteLength = 0;
+  let byteLength = oldestNeededBytes;
   let footerBytes = 0;
   for (const { kind, body } of records) {
     const bytes = recordBytes(body.byteLength);
@@ -83,20 +89,32 @@ export function spaceNeededFor(
 }
 
 /**
- * What the cleaner needs in order to free any one segment. Batches and snapshots leave that much of
- * the disk free, or dead segments could keep it full forever.
+ * What the cleaner needs in order to free any one segment. Batches and large snapshots leave that
+ * much of the disk free, or dead segments could keep it full forever.
  */
-export function cleaningBytesOf(store: SegmentStore): number {
+function cleaningBytesOf(store: SegmentStore): number {
   return Math.min(store.liveBytes, store.longestBytes);
 }
 
-/** @throws DISK_FULL `byteLength` more bytes would leave too little of the disk */
+/** What the disk must have free before it takes an ordinary batch. */
+export function keptFreeBytesOf(store: SegmentStore | undefined): number {
+  return freeBytesMin + (store === undefined ? 0 : cleaningBytesOf(store));
+}
+
+/** No more than this can be written before a file is freed. */
+export function roomBytesMaxOf(store: SegmentStore): number {
+  const { nextSegment, hasSpareFile, segmentBytes, reserveBytes = 0 } = store;
+  const fileBytes = (nextSegment?.byteLength ?? 0) + (hasSpareFile ? segmentBytes : 0);
+  const freeBytes = store.files.freeBytes?.() ?? Number.POSITIVE_INFINITY;
+  return leftBytesOf(store) + fileBytes + reserveBytes + freeBytes;
+}
+
+/** @throws DISK_FULL the disk has less free space than `neededBytes` */
 export function checkFreeSpace(
   { files, path }: Pick<SegmentStore, 'files' | 'path'>,
-  byteLength: number,
+  neededBytes: number,
 ): void {
   const freeBytes = files.freeBytes?.();
-  const neededBytes = freeBytesMin + byteLength;
   if (freeBytes !== undefined && freeBytes < neededBytes)
     throw diskFullError(path, { freeBytes, neededBytes });
 }

@@ -48,18 +48,16 @@ const unsyncedBytesMax = 8_388_608;
 /** Files up to this size are read with one call when they are opened. */
 const loadedBytesMax = 65_536;
 
+/** Throws DISK_FULL unless a snapshot that has `writtenBytes` may grow by `byteLength`. */
+type SpaceCheck = (byteLength: number, writtenBytes: number) => void;
+
 type ReadFile = Pick<StoredFile, 'byteLength' | 'read' | 'close'>;
 
 /**
  * The snapshots in `files`, which contain nothing else. The directory is claimed (`Files.claim`) on
  * first use.
- *
- * @param checkSpace throws DISK_FULL if there is no space for so many more bytes
  */
-export function fileSnapshots(
-  files: Files,
-  checkSpace: (byteLength: number) => void = () => {},
-): SnapshotStore {
+export function fileSnapshots(files: Files, checkSpace: SpaceCheck = () => {}): SnapshotStore {
   let claiming: Promise<void> | undefined;
 
   /** Every call begins here. @param name of the snapshot that the call concerns */
@@ -191,7 +189,7 @@ interface SnapshotDraft extends SnapshotFacts {
   readonly files: Files;
   readonly name: string;
   readonly file: StoredFile;
-  readonly checkSpace: (byteLength: number) => void;
+  readonly checkSpace: SpaceCheck;
 }
 
 /** An unfinished file that ends with a complete block. `checksum` covers the bytes so far. */
@@ -207,7 +205,7 @@ function writerOf(draft: SnapshotDraft): SnapshotWriter {
   assert(Number.isInteger(blockNumber), 'a draft is resumed after a complete block');
 
   async function writeBlock(): Promise<void> {
-    checkSpace(blockHeadBytes + filledBytes);
+    checkSpace(blockHeadBytes + filledBytes, blockNumber * blockBytes);
     const content = block.subarray(0, filledBytes);
     await file.write([encodeBlockHead(blockNumber, content), content], blockPosition(blockNumber));
     blockNumber += 1;

@@ -1,0 +1,121 @@
+// Decides when the cleaner (`cleaner.ts`) frees the oldest segment. With ample space, it lets dead
+// data gather, so that it copies little. On a disk that is about to refuse batches it makes a
+// sweep: it goes through all segments, whatever that costs, until next to nothing is dead.
+//
+// Some dead space returns with every copy, such as the unused ends of segments. So both ways are
+// bounded by what callers have changed, and an idle store comes to rest.
+
+import { must } from '../../base/assert.ts';
+import { keptFreeBytesOf, roomBytesMaxOf } from './room.ts';
+import { nextNumber, type SegmentStore } from './store.ts';
+
+/** While cleaning is due, the cleaner gets through this many bytes for each byte of a batch. */
+const cleanedPerWritten = 4;
+/**
+ * Cleaning is due when the dead data exceeds this share of the live data, plus `deadSegmentsMax`.
+ * Even if all live data must be copied first, the dead data has then grown only to the same size.
+ */
+const deadShareMax = 1 - 1 / cleanedPerWritten;
+const deadSegmentsMax = 3;
+/**
+ * The same limit for an oldest segment that is wholly dead while there already is a spare file.
+ * Such a segment is left to wait until it can become the spare, because reusing a file takes half
+ * the disk traffic of a new one. A checkpoint of the default size frees about this many segments at
+ * once. On a disk that is nearly full, no segment waits.
+ */
+const idleSegmentsMax = 5;
+/** Each byte that is written or dies allows the cleaner to copy this many. */
+const copiedPerChanged = 2;
+/**
+ * A sweep begins this many segments before batches are refused: one for its copies, and one for the
+ * batches that come meanwhile.
+ */
+const earlySegments = 2;
+
+export interface CleaningNeed {
+  /** What may still be copied outside of a sweep. */
+  allowedBytes: number;
+  /** What callers have written or compacted, and no complete sweep has looked at. */
+  unsweptBytes: number;
+  /** A batch or a snapshot has found no space since the cleaner last looked. */
+  hasRefused: boolean;
+  /** The running sweep ends before this segment. It then has looked at `bytes` of the unswept. */
+  sweep: { readonly endNumber: number; readonly bytes: number } | undefined;
+}
+
+/** A store that was just opened may copy everything once. */
+export function newCleaningNeed({ totalBytes }: SegmentStore): CleaningNeed {
+  return {
+    allowedBytes: totalBytes,
+    unsweptBytes: totalBytes,
+    hasRefused: false,
+    sweep: undefined,
+  };
+}
+
+/** Notes the bytes that a caller's batch has written or made dead. */
+export function noteChanged(store: SegmentStore, need: CleaningNeed, bytes: number): void {
+  need.allowedBytes = Math.min(need.allowedBytes + copiedPerChanged * bytes, store.totalBytes);
+  need.unsweptBytes += bytes;
+}
+
+export function noteCopied(need: CleaningNeed, bytes: number): void {
+  if (need.sweep === undefined) need.allowedBytes -= bytes;
+}
+
+/** How far the cleaner is behind after a caller's batch of `writtenBytes`. */
+export function behindBytesAfter(
+  store: SegmentStore,
+  behindBytes: number,
+  writtenBytes: number,
+): number {
+  const isDue = hasTooMuchDead(store, deadSegmentsMax);
+  return isDue ? behindBytes + cleanedPerWritten * writtenBytes : 0;
+}
+
+/** Whether to free the oldest segment, which is not the last. Begins and ends the sweeps. */
+export function isCleaningDue(store: SegmentStore, need: CleaningNeed): boolean {
+  reviewSweep(store, need);
+  const oldest = must(store.segments[0], 'there is a segment to free');
+  // Copies that cannot be finished would only take the last space, with every refused batch.
+  if (need.sweep !== undefined) return oldest.liveBytes <= roomBytesMaxOf(store);
+  if (need.allowedBytes <= 0) return false;
+  if (oldest.liveBytes > 0) return hasTooMuchDead(store, deadSegmentsMax);
+  // The oldest segment has no live entries. Take it now if its file is needed as the spare.
+  if (!store.hasSpareFile || hasTooMuchDead(store, idleSegmentsMax)) return true;
+  return isNearlyFull(store, idleSegmentsMax);
+}
+
+function reviewSweep(store: SegmentStore, need: CleaningNeed): void {
+  const { segmentBytes, segments } = store;
+  const { hasRefused, sweep } = need;
+  need.hasRefused = false;
+  if (sweep !== undefined && must(segments[0], 'a store is swept').number >= sweep.endNumber) {
+    need.unsweptBytes -= sweep.bytes;
+    need.sweep = undefined;
+  }
+  // Space returns only in whole files.
+  if (deadBytesOf(store) < segmentBytes) need.sweep = undefined;
+  else if (need.sweep === undefined && need.unsweptBytes >= segmentBytes) {
+    if (hasRefused || isNearlyFull(store, earlySegments))
+      need.sweep = { endNumber: nextNumber(store), bytes: need.unsweptBytes };
+  }
+}
+
+/** The dead space, without the end of the last segment, which batches have yet to fill. */
+function deadBytesOf(store: SegmentStore): number {
+  const last = must(store.segments.at(-1), 'there is a segment');
+  const unusedBytes = store.isSealed ? 0 : last.byteLength - store.endOffset;
+  return store.totalBytes - store.liveBytes - unusedBytes;
+}
+
+/** Whether so many more segments would make the disk refuse batches. */
+function isNearlyFull(store: SegmentStore, segmentCount: number): boolean {
+  const freeBytes = store.files.freeBytes?.() ?? Number.POSITIVE_INFINITY;
+  return freeBytes < keptFreeBytesOf(store) + segmentCount * store.segmentBytes;
+}
+
+function hasTooMuchDead(store: SegmentStore, segmentsMax: number): boolean {
+  const { totalBytes, liveBytes, segmentBytes } = store;
+  return totalBytes - liveBytes > deadShareMax * liveBytes + segmentsMax * segmentBytes;
+}
