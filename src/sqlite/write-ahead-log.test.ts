@@ -1,14 +1,17 @@
-// The size to which a checkpoint cuts SQLite's write-ahead log.
+// The size to which a checkpoint, a rollback and a start cut SQLite's write-ahead log.
 
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync, statSync, utimesSync } from 'node:fs';
+import fs, { mkdtempSync, readFileSync, rmSync, statSync, utimesSync } from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { Connection } from './connection.ts';
 import { inlineDisk } from './disk.ts';
 import type { Files } from './files.ts';
-import { WriteAheadLog, walLimits, walSettings, writeLogAgain } from './write-ahead-log.ts';
+import { fullError, isFull } from './health.ts';
+import { writeLogAgain } from './log-frames.ts';
+import { WriteAheadLog, walLimits, walSettings } from './write-ahead-log.ts';
 
 const small = { usualBytes: 50_000, busyBytesMax: 200_000, freeBytesMin: 0 };
 
@@ -42,7 +45,7 @@ async function checkpointed(
   write(300_000);
   const size = () => log.runExclusive(async () => statSync(`${path}-wal`).size);
   await log.checkpoint();
-  return { log, size, files, connection };
+  return { log, size, files, connection, write };
 }
 
 test('a log that grows during its checkpoint stays longer, until the writes end', async (t) => {
@@ -75,12 +78,99 @@ function spill({ raw }: Connection): void {
   raw.exec('PRAGMA cache_size = 1; BEGIN IMMEDIATE; INSERT INTO t VALUES (randomblob(1000000))');
 }
 
-test('the space of a transaction that was rolled back is freed', async (t) => {
-  const { log, size, connection } = await checkpointed(t, 0);
+/** From now on, no checkpoint finds space. */
+function refuseCheckpoints(t: TestContext, { disk }: Files): void {
+  t.mock.method(disk, 'run', () => Promise.reject(fullError('no space')));
+}
+
+function rowCountOf({ path }: Files): unknown {
+  const { raw } = new Connection(path);
+  try {
+    assert.equal(raw.prepare('PRAGMA integrity_check').get()?.integrity_check, 'ok');
+    return raw.prepare('SELECT count(*) AS count FROM t').get()?.count;
+  } finally {
+    raw.close();
+  }
+}
+
+test('the space of a transaction that was rolled back is freed without a checkpoint', async (t) => {
+  const { log, files, connection, write } = await checkpointed(t, 0);
+  write(10);
   spill(connection);
   connection.raw.exec('ROLLBACK');
   log.noteRollback();
-  assert.equal(await size(), small.usualBytes);
+  assert.equal(statSync(`${files.path}-wal`).size, small.usualBytes);
+  assert.equal(rowCountOf(files), 2);
+});
+
+test('a rollback keeps what another program has committed since the last own commit', async (t) => {
+  const { log, files, connection } = await checkpointed(t, 0);
+  refuseCheckpoints(t, files);
+  const other = new Connection(files.path);
+  t.after(() => other.close());
+  spill(other);
+  other.raw.exec('COMMIT');
+  const { size } = statSync(`${files.path}-wal`);
+  spill(connection);
+  connection.raw.exec('ROLLBACK');
+  log.noteRollback();
+  assert.equal(statSync(`${files.path}-wal`).size, size);
+  assert.equal(rowCountOf(files), 2);
+});
+
+test('a rollback keeps the commits behind a frame that has no salt', async (t) => {
+  const { log, files, connection } = await checkpointed(t, 0);
+  refuseCheckpoints(t, files);
+  const other = new Connection(files.path);
+  t.after(() => other.close());
+  spill(other);
+  other.raw.exec('COMMIT');
+  const descriptor = fs.openSync(`${files.path}-wal`, 'r+');
+  fs.writeSync(descriptor, new Uint8Array(16), 0, 16, 32 + 100 * (24 + 4_096) + 8);
+  fs.closeSync(descriptor);
+  spill(connection);
+  connection.raw.exec('ROLLBACK');
+  log.noteRollback();
+  assert.equal(rowCountOf(files), 2);
+});
+
+test('a checkpoint that finds no space gets that of a command which was undone', async (t) => {
+  const { log, size, files, connection, write } = await checkpointed(t, 0);
+  refuseCheckpoints(t, files);
+  spill(connection);
+  connection.raw.exec('ROLLBACK');
+  write(10);
+  await log.checkpoint();
+  assert.ok((await size()) < small.usualBytes);
+  assert.equal(rowCountOf(files), 2);
+});
+
+/** Replaces a function of `node:fs` for the time of the test. */
+function mockFs(t: TestContext, name: 'statfsSync' | 'writeSync', replacement?: () => unknown) {
+  const { mock } = t.mock.method(fs, name, (replacement ?? fs[name]) as never);
+  syncBuiltinESMExports();
+  t.after(() => {
+    mock.restore();
+    syncBuiltinESMExports();
+  });
+  return mock;
+}
+
+test('only a transaction that adds pages is refused if its checkpoint would find no space', async (t) => {
+  const { log, files, connection } = await checkpointed(t, 0);
+  let bavail = 1_500_000;
+  mockFs(t, 'statfsSync', () => ({ bavail, bsize: 1, blocks: 1 }));
+  spill(connection);
+  log.checkRoomForCheckpoint();
+  connection.raw.exec('COMMIT; BEGIN; DELETE FROM t WHERE rowid = 1');
+  bavail = 500_000;
+  log.checkRoomForCheckpoint();
+  connection.raw.exec('COMMIT');
+  spill(connection);
+  assert.throws(
+    () => log.checkRoomForCheckpoint(),
+    (error) => isFull(error, files),
+  );
 });
 
 test('a rollback leaves the pages alone that another program has written to the log', async (t) => {
@@ -99,11 +189,31 @@ test('a log is written again unchanged, but not while another program writes it'
   const path = `${files.path}-wal`;
   const bytes = readFileSync(path);
   utimesSync(path, 0, 0);
-  writeLogAgain(files, connection);
+  writeLogAgain(connection, files.path, Infinity);
   assert.notEqual(statSync(path).mtimeMs, 0);
   assert.deepEqual(readFileSync(path), bytes);
   const other = new Connection(files.path);
   t.after(() => other.close());
   spill(other);
-  assert.throws(() => writeLogAgain(files, connection), /locked/);
+  assert.throws(() => writeLogAgain(connection, files.path, Infinity), /locked/);
+});
+
+test('a start writes only the commits of a log again, and frees the space behind them', async (t) => {
+  const { log, files, connection, write } = await checkpointed(t, 0);
+  // These commits are left behind the next reset.
+  for (let count = 0; count < 3; count++) write(10);
+  await log.checkpoint();
+  const writes = mockFs(t, 'writeSync');
+  const writtenBytes = (): number => {
+    writes.resetCalls();
+    writeLogAgain(connection, files.path, small.usualBytes);
+    return writes.calls.reduce((sum, { result }) => sum + Number(result), 0);
+  };
+  // The header, and the one frame with which the checkpoint has reset the log.
+  const liveBytes = 32 + 24 + 4_096;
+  assert.equal(writtenBytes(), liveBytes);
+  spill(connection);
+  connection.raw.exec('ROLLBACK');
+  assert.equal(writtenBytes(), liveBytes);
+  assert.equal(statSync(`${files.path}-wal`).size, small.usualBytes);
 });

@@ -7,10 +7,9 @@
 // database's file does not change, so a snapshot can read it during writes; the two take turns. The
 // log is "attached" unless another program has deleted it.
 
-import { closeSync, fstatSync, openSync, readSync, statSync, writeSync } from 'node:fs';
+import { closeSync, fstatSync, openSync, statSync } from 'node:fs';
 import type { DatabaseSync } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
-import { assert } from '../base/assert.ts';
 import { UntypedKommanderError } from '../base/errors.ts';
 import { isSystemError } from '../base/thrown.ts';
 import { loadSqlite } from '../wal/directory/node-sqlite.ts';
@@ -25,7 +24,8 @@ import {
   removeScratch,
   syncNames,
 } from './files.ts';
-import { damageError, isDamage, isFull, isLocked, isTransientError } from './health.ts';
+import { damageError, fullError, isDamage, isFull, isLocked, isTransientError } from './health.ts';
+import { cutUncommitted, lastCommitIn } from './log-frames.ts';
 import { pageBytes } from './pages/b-tree-page.ts';
 import { PageReader } from './pages/checked-pages.ts';
 import { isWriteLocked, lockLimits } from './write-lock.ts';
@@ -96,6 +96,8 @@ export class WriteAheadLog {
   /** Stays open with the connection: closing it would end this process's locks on the file. */
   readonly #fileDescriptor: number;
   readonly #logDescriptor: number;
+  /** The size of a page, which cannot change while there is a log. */
+  readonly #pageBytes: number;
   /**
    * A second connection, on which `#pin` opens a read transaction. While that is open, SQLite
    * checkpoints no later commit, and cannot reset the log.
@@ -108,6 +110,11 @@ export class WriteAheadLog {
   #checkpointDueBytes: number = walLimits.usualBytes;
   /** The size of the log when the running checkpoint began; undefined while none is running. */
   #bytesAtCheckpointStart: number | undefined;
+  /**
+   * A rollback leaves the log's file this long, as at the last commit. It says nothing about where
+   * the commits end, because other programs commit too.
+   */
+  #keptBytes: number;
   #commitCount = 0;
   #reviewedCommitCount = 0;
   #readingCount = 0;
@@ -120,8 +127,10 @@ export class WriteAheadLog {
   constructor(files: Files, connection: Connection) {
     this.#files = files;
     this.#connection = connection;
+    this.#pageBytes = this.pragma('page_size');
     this.#logDescriptor = openSync(`${files.path}-wal`, 'r+');
     this.#fileDescriptor = openSync(files.path, 'r+');
+    this.#keptBytes = fstatSync(this.#logDescriptor).size;
   }
 
   /** Tells long work to end, because `close` waits for it. */
@@ -174,10 +183,31 @@ export class WriteAheadLog {
     this.listener?.commitWanted();
   }
 
+  /**
+   * Called before a commit. New pages take space twice until a checkpoint has ended: in the log,
+   * and in the database's file. A checkpoint without that space would fill the disk, and could
+   * never free the log. Only a rollback gives the space back, so the transaction must not commit.
+   * @throws the failure of the connection, as from a commit on a full disk
+   */
+  checkRoomForCheckpoint(): void {
+    if (!this.#files.isKept) return;
+    const pageCount = this.pragma('page_count');
+    const growthBytes = pageCount * this.#pageBytes - this.fileBytes();
+    // The store of the Raft log leaves this much free.
+    if (growthBytes <= walLimits.usualBytes) return;
+    const unloggedBytes = Math.max(0, growthBytes - fstatSync(this.#logDescriptor).size);
+    if (growthBytes + unloggedBytes <= freeBytesOf(this.#files)) return;
+    // A transaction that adds no page, such as one that deletes rows, makes nothing worse.
+    if (pageCount <= (lastCommitIn(this.#logDescriptor).pageCount ?? 0)) return;
+    const reason = `the disk has no space for ${growthBytes} more bytes of the database`;
+    throw this.#connection.fail(fullError(reason));
+  }
+
   /** Begins a checkpoint if one is due. */
   noteCommit(): void {
     this.#commitCount += 1;
     const { size, nlink } = fstatSync(this.#logDescriptor);
+    this.#keptBytes = size;
     if ((nlink === 0 && !this.isAttached()) || size <= this.#checkpointDueBytes) return;
     const checkpointing = this.checkpoint();
     if (size <= walLimits.bytesMax) return;
@@ -204,6 +234,10 @@ export class WriteAheadLog {
       .catch((error: unknown) => {
         if (this.#connection.failure !== undefined || !this.isAttached()) return;
         if (!isTransientError(error, this.#files)) throw error;
+        // The next attempt gets the space that the log's file has beyond its commits. A command
+        // that has thrown may have taken much, although its transaction was committed.
+        if (!isLocked(error)) this.#keptBytes = 0;
+        this.#cutUncommitted();
         this.#checkpointDueBytes = fstatSync(this.#logDescriptor).size + walLimits.usualBytes;
       })
       .catch((error: unknown) => this.#fail(error))
@@ -214,12 +248,17 @@ export class WriteAheadLog {
   }
 
   /**
-   * After a rollback, has a checkpoint free the space that the transaction has taken in the log.
-   * Only SQLite may shorten that file, because another program may be writing to it.
+   * After a rollback, frees the space that the transaction has taken in the log. That cannot be
+   * left to a checkpoint, which may need this space, unless another program has the lock by now.
    */
   noteRollback(): void {
-    if (this.#isClosed || fstatSync(this.#logDescriptor).size <= this.#logSizeLimitBytes) return;
-    void this.checkpoint();
+    if (this.#isClosed) return;
+    this.#cutUncommitted();
+    if (fstatSync(this.#logDescriptor).size > this.#checkpointDueBytes) void this.checkpoint();
+  }
+
+  #cutUncommitted(): void {
+    cutUncommitted(this.#connection, this.#logDescriptor, this.#keptBytes);
   }
 
   /** Makes all commits so far durable. A failed sync is never tried again. */
@@ -482,6 +521,7 @@ export class WriteAheadLog {
         return this.#runPassiveCheckpoint([]);
       });
       const { size } = fstatSync(this.#logDescriptor);
+      this.#keptBytes = Math.min(this.#keptBytes, size);
       const hasAllCommits = busy === 0 && log === checkpointed;
       this.#checkpointDueBytes =
         size > this.#logSizeLimitBytes ? size + walLimits.usualBytes : this.#logSizeLimitBytes;
@@ -565,29 +605,6 @@ function nextLogSizeLimit(
   const wantedBytes = Math.min(busyBytes, busyBytesMax);
   const isBusy = wantedBytes > usualBytes && files.isKept && freeBytesOf(files) >= freeBytesMin;
   return isBusy ? wantedBytes : usualBytes;
-}
-
-/**
- * Writes the log that an earlier process has left once more, so that the next sync stores it. After
- * a failed sync, Linux keeps the pages that it could not write, and marks them as clean. A
- * checkpoint would do too, but a reader or a full disk may keep it from ending.
- */
-export function writeLogAgain({ path }: Files, { raw }: Connection): void {
-  const descriptor = openSync(`${path}-wal`, 'r+');
-  try {
-    // The lock keeps other programs from changing the bytes between the read and the write.
-    raw.exec('BEGIN IMMEDIATE');
-    const chunk = new Uint8Array(1_048_576);
-    const { size } = fstatSync(descriptor);
-    for (let at = 0; at < size; ) {
-      const byteCount = readSync(descriptor, chunk, 0, chunk.byteLength, at);
-      assert(byteCount > 0, 'nobody shortens the log while it is locked');
-      at += writeSync(descriptor, chunk, 0, byteCount, at);
-    }
-  } finally {
-    if (raw.isTransaction) raw.exec('ROLLBACK');
-    closeSync(descriptor);
-  }
 }
 
 function isAt(descriptor: number, path: string): boolean {

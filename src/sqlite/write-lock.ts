@@ -33,6 +33,25 @@ export function isWriteLocked({ raw }: Connection): boolean {
   }
 }
 
+/** Runs `work` under the write lock, unless that cannot be had at once. @returns whether it ran */
+export function tryWithWriteLock({ raw }: Connection, work: () => void): boolean {
+  if (!raw.isOpen || raw.isTransaction) return false;
+  try {
+    raw.exec('PRAGMA busy_timeout = 0; BEGIN IMMEDIATE');
+  } catch {
+    // Whoever writes next gets any other error than a lock too, and knows what to do about it.
+    return false;
+  } finally {
+    raw.exec(`PRAGMA busy_timeout = ${lockLimits.busyMs}`);
+  }
+  try {
+    work();
+    return true;
+  } finally {
+    raw.exec('ROLLBACK');
+  }
+}
+
 /**
  * Waits until the lock seems to be free. `onPoll` ends the wait by throwing.
  * @param connection undefined if the lock keeps the file from being opened
