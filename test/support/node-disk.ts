@@ -32,7 +32,7 @@ export interface NodeDisk {
   release(): void;
   /**
    * Writes are refused from now on, and nothing of them is written. With `untilCompaction`, a
-   * write that only compacts is taken, and makes room.
+   * write of bases and compactions alone is taken, and makes room if it compacts.
    */
   fill(options?: { readonly untilCompaction: boolean }): void;
   /** What the store tells of its disk. */
@@ -119,9 +119,13 @@ export function nodeDisk(): NodeDisk {
             await new Promise<void>((resolve) => clock.setTimer(disk.latencyMs, resolve));
           }
           if (isGone()) return never;
-          const isCompaction = batch.writes.every((each) => each.compactThroughIndex !== undefined);
-          if (doesCompactionFree && batch.writes.length > 0 && isCompaction) isFull = false;
-          if (isFull) {
+          const isFreeing =
+            doesCompactionFree &&
+            batch.writes.length > 0 &&
+            batch.writes.every((each) => (each.base ?? each.compactThroughIndex) !== undefined);
+          if (isFreeing && batch.writes.some((each) => each.compactThroughIndex !== undefined))
+            isFull = false;
+          if (isFull && !isFreeing) {
             isWriting = false;
             counts.refused += 1;
             throw new KommanderError('no room', { code: 'DISK_FULL' });

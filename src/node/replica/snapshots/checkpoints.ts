@@ -110,6 +110,11 @@ export function proposeDueCheckpoints(replicas: Replicas): void {
   }
 }
 
+/** Whether few enough states are being written. Proposed checkpoints do not count. */
+export function maySnapshotAnother({ checkpoints }: Replicas): boolean {
+  return [...checkpoints.inProgress].filter(isSnapshotting).length < underWayMax;
+}
+
 function mayPropose(replicas: Replicas, partition: Partition): boolean {
   const { raft, checkpoints } = partition;
   if (raft.role !== Role.leader || raft.transferee !== undefined) return false;

@@ -22,7 +22,7 @@ import { isFarAhead, otherHistory, storedFrom } from '../feed/positions.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { Hold } from '../state/snapshots.ts';
-import { enqueueBase, isQueueFull } from '../storage/queue.ts';
+import { enqueueBase, isDiskFull, isQueueFull } from '../storage/queue.ts';
 import { guard } from '../turns.ts';
 import { lowestCatchUp, markCheckpoint, reviewCatchUps } from './catch-up.ts';
 import { keepCheaperLog, shedCheaperLogs } from './cheaper-log.ts';
@@ -60,12 +60,7 @@ export function allowCompaction(
   const { retention } = partition;
   const { trailingEntries } = replicas.settings;
   const { membersIndex: storedIndex } = checkpoint;
-  // The stricter of the two limits applies: a thousand entries can be a few bytes, or more than the
-  // disk holds.
-  const trailingIndex = Math.min(
-    checkpoint.index,
-    Math.max(checkpoint.index - trailingEntries, trailingBytesIndex(replicas, partition)),
-  );
+  const trailingIndex = trailingIndexAt(replicas, partition, checkpoint.index);
   retention.trailingIndex = Math.max(retention.trailingIndex, Math.min(trailingIndex, storedIndex));
   keepCheaperLog(replicas, partition, checkpoint.index);
   if (storedIndex < Math.min(trailingIndex, checkpoint.index - 1)) {
@@ -79,6 +74,18 @@ export function allowCompaction(
   compactAsAllowed(replicas, partition);
 }
 
+/** How far `trailingEntries` and `trailingBytes` let a checkpoint at `index` compact the log. */
+export function trailingIndexAt(
+  replicas: Replicas,
+  partition: Partition,
+  index: LogIndex,
+): LogIndex {
+  const entriesIndex = index - replicas.settings.trailingEntries;
+  // The stricter of the two limits applies: a thousand entries can be a few bytes, or more than the
+  // disk holds.
+  return Math.min(index, Math.max(entriesIndex, trailingBytesIndex(replicas, partition)));
+}
+
 /**
  * Compacts the entries that other replicas no longer need, or that the disk has no space to keep
  * for them. A "cheaper log" is extra log that is kept because sending it costs less than a
@@ -86,10 +93,11 @@ export function allowCompaction(
  */
 export function compactBehindFollowers(replicas: Replicas): void {
   const { catchingUp, withReceivers } = replicas.checkpoints;
-  for (const partition of shedCheaperLogs(replicas)) {
+  const shedding = shedCheaperLogs(replicas);
+  for (const partition of isDiskFull(replicas) ? replicas.partitions.values() : shedding) {
     reviewCatchUps(replicas, partition);
-    // Unlike the cases below, compact even if the disk queue is full. On a full disk, that happens
-    // only once.
+    // Unlike the cases below, compact even if the disk queue is full: on a full disk, nothing else
+    // would empty it. Each such request removes entries, and no new ones come, so they are few.
     guard(replicas, partition, compactAsAllowed);
   }
   for (const partition of withReceivers) {
@@ -240,8 +248,8 @@ function heldIndex(partition: Partition, fromIndex: LogIndex): LogIndex {
  */
 function compactBetweenTurns(replicas: Replicas, partition: Partition): void {
   if (replicas.node.state !== 'forming' && replicas.node.state !== 'running') return;
-  // Add nothing to a full disk queue: the next checkpoint or the next move of a hold compacts these
-  // entries too.
+  // Add nothing to a full disk queue: the next checkpoint, the next move of a hold, or on a full
+  // disk `compactBehindFollowers`, compacts these entries too.
   if (isQueueFull(replicas, partition)) return;
   guard(replicas, partition, () => compactAsAllowed(replicas, partition));
 }

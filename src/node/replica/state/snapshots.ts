@@ -180,6 +180,8 @@ export interface CheckpointCounts {
   isProposed: boolean;
   /** Earliest time of the next attempt, on the monotonic clock. */
   notBeforeMs: number;
+  /** The last checkpoint that this replica has begun by itself, and when it may be repeated. */
+  lastAttemptWhileFull: { readonly index: LogIndex; readonly retryAtMs: number } | undefined;
 }
 
 export function newCheckpointCounts(baseIndex: LogIndex): CheckpointCounts {
@@ -190,6 +192,7 @@ export function newCheckpointCounts(baseIndex: LogIndex): CheckpointCounts {
     isTaking: false,
     isProposed: false,
     notBeforeMs: 0,
+    lastAttemptWhileFull: undefined,
   };
 }
 
