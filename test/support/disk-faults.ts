@@ -33,27 +33,44 @@ export function smallDisk(
   mebibytes: number,
   type: 'tmpfs' | 'ext4' = 'tmpfs',
 ): SmallDisk | undefined {
+  const disk = mountDisk(mebibytes, type);
+  if ('problem' in disk) return void isPermitted(t, disk);
+  t.after(disk.unmount);
+  return disk;
+}
+
+/** A file system of `mebibytes` that the caller unmounts, or the reason why there is none. */
+export function mountDisk(
+  mebibytes: number,
+  type: 'tmpfs' | 'ext4' = 'tmpfs',
+): (SmallDisk & { readonly unmount: () => void }) | { readonly problem: string } {
   const path = mkdtempSync(join(tmpdir(), 'kommander-disk-'));
   const mount =
     type === 'ext4'
       ? mountExt4(path, mebibytes)
       : spawnSync('mount', ['-t', 'tmpfs', '-o', `size=${mebibytes}m`, 'tmpfs', path]);
-  if (mount.status !== 0) rmSync(path, { recursive: true });
-  const reason = mount.error?.message ?? String(mount.stderr).trim();
-  const problem = mount.status === 0 ? undefined : `no file system can be mounted: ${reason}`;
-  if (!isPermitted(t, { problem })) return undefined;
-  t.after(() => {
-    spawnSync('umount', ['--lazy', path]);
+  if (mount.status !== 0) {
     rmSync(path, { recursive: true });
-  });
+    const reason = mount.error?.message ?? String(mount.stderr).trim();
+    return { problem: `no file system can be mounted: ${reason}` };
+  }
   const other = join(path, 'other');
   return {
     path,
     fill(freeBytes) {
       const { bavail, bsize } = statfsSync(path);
-      writeFileSync(other, new Uint8Array(Math.max(0, bavail * bsize - freeBytes)));
+      try {
+        writeFileSync(other, new Uint8Array(Math.max(0, bavail * bsize - freeBytes)));
+      } catch (error) {
+        // A node's thread has taken the rest meanwhile.
+        if ((error as NodeJS.ErrnoException).code !== 'ENOSPC') throw error;
+      }
     },
     makeRoom: () => rmSync(other),
+    unmount() {
+      spawnSync('umount', ['--lazy', path]);
+      rmSync(path, { recursive: true });
+    },
   };
 }
 
