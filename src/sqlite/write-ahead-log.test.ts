@@ -6,6 +6,7 @@ import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { checkSpaceForCheckpoint } from './checkpoint-space.ts';
 import { Connection } from './connection.ts';
 import { inlineDisk } from './disk.ts';
 import type { Files } from './files.ts';
@@ -161,14 +162,14 @@ test('only a transaction that adds pages is refused if its checkpoint would find
   let bavail = 1_500_000;
   mockFs(t, 'statfsSync', () => ({ bavail, bsize: 1, blocks: 1 }));
   spill(connection);
-  log.checkRoomForCheckpoint();
+  checkSpaceForCheckpoint({ files, connection, log });
   connection.raw.exec('COMMIT; BEGIN; DELETE FROM t WHERE rowid = 1');
   bavail = 500_000;
-  log.checkRoomForCheckpoint();
+  checkSpaceForCheckpoint({ files, connection, log });
   connection.raw.exec('COMMIT');
   spill(connection);
   assert.throws(
-    () => log.checkRoomForCheckpoint(),
+    () => checkSpaceForCheckpoint({ files, connection, log }),
     (error) => isFull(error, files),
   );
 });

@@ -24,7 +24,7 @@ import {
   removeScratch,
   syncNames,
 } from './files.ts';
-import { damageError, fullError, isDamage, isFull, isLocked, isTransientError } from './health.ts';
+import { damageError, isDamage, isFull, isLocked, isTransientError } from './health.ts';
 import { cutUncommitted, lastCommitIn } from './log-frames.ts';
 import { pageBytes } from './pages/b-tree-page.ts';
 import { PageReader } from './pages/checked-pages.ts';
@@ -91,13 +91,13 @@ export class WriteAheadLog {
   /** Set while writes are paused; resolves when they may resume. It never rejects. */
   writePause: Promise<unknown> | undefined;
   listener: LogListener | undefined;
+  /** The size of a page, which cannot change while there is a log. */
+  readonly pageBytes: number;
   readonly #files: Files;
   readonly #connection: Connection;
   /** Stays open with the connection: closing it would end this process's locks on the file. */
   readonly #fileDescriptor: number;
   readonly #logDescriptor: number;
-  /** The size of a page, which cannot change while there is a log. */
-  readonly #pageBytes: number;
   /**
    * A second connection, on which `#pin` opens a read transaction. While that is open, SQLite
    * checkpoints no later commit, and cannot reset the log.
@@ -127,7 +127,7 @@ export class WriteAheadLog {
   constructor(files: Files, connection: Connection) {
     this.#files = files;
     this.#connection = connection;
-    this.#pageBytes = this.pragma('page_size');
+    this.pageBytes = this.pragma('page_size');
     this.#logDescriptor = openSync(`${files.path}-wal`, 'r+');
     this.#fileDescriptor = openSync(files.path, 'r+');
     this.#keptBytes = fstatSync(this.#logDescriptor).size;
@@ -145,6 +145,15 @@ export class WriteAheadLog {
 
   fileBytes(): number {
     return fstatSync(this.#fileDescriptor).size;
+  }
+
+  logBytes(): number {
+    return fstatSync(this.#logDescriptor).size;
+  }
+
+  /** The size of the database at the log's last commit, if it has one. Needs the write lock. */
+  committedPageCount(): number | undefined {
+    return lastCommitIn(this.#logDescriptor).pageCount;
   }
 
   usedBytes(): number {
@@ -183,26 +192,6 @@ export class WriteAheadLog {
     this.listener?.commitWanted();
   }
 
-  /**
-   * Called before a commit. New pages take space twice until a checkpoint has ended: in the log,
-   * and in the database's file. A checkpoint without that space would fill the disk, and could
-   * never free the log. Only a rollback gives the space back, so the transaction must not commit.
-   * @throws the failure of the connection, as from a commit on a full disk
-   */
-  checkRoomForCheckpoint(): void {
-    if (!this.#files.isKept) return;
-    const pageCount = this.pragma('page_count');
-    const growthBytes = pageCount * this.#pageBytes - this.fileBytes();
-    // The store of the Raft log leaves this much free.
-    if (growthBytes <= walLimits.usualBytes) return;
-    const unloggedBytes = Math.max(0, growthBytes - fstatSync(this.#logDescriptor).size);
-    if (growthBytes + unloggedBytes <= freeBytesOf(this.#files)) return;
-    // A transaction that adds no page, such as one that deletes rows, makes nothing worse.
-    if (pageCount <= (lastCommitIn(this.#logDescriptor).pageCount ?? 0)) return;
-    const reason = `the disk has no space for ${growthBytes} more bytes of the database`;
-    throw this.#connection.fail(fullError(reason));
-  }
-
   /** Begins a checkpoint if one is due. */
   noteCommit(): void {
     this.#commitCount += 1;
@@ -237,8 +226,8 @@ export class WriteAheadLog {
         // The next attempt gets the space that the log's file has beyond its commits. A command
         // that has thrown may have taken much, although its transaction was committed.
         if (!isLocked(error)) this.#keptBytes = 0;
-        this.#cutUncommitted();
-        this.#checkpointDueBytes = fstatSync(this.#logDescriptor).size + walLimits.usualBytes;
+        cutUncommitted(this.#connection, this.#logDescriptor, this.#keptBytes);
+        this.#checkpointDueBytes = this.logBytes() + walLimits.usualBytes;
       })
       .catch((error: unknown) => this.#fail(error))
       .finally(() => {
@@ -253,12 +242,8 @@ export class WriteAheadLog {
    */
   noteRollback(): void {
     if (this.#isClosed) return;
-    this.#cutUncommitted();
-    if (fstatSync(this.#logDescriptor).size > this.#checkpointDueBytes) void this.checkpoint();
-  }
-
-  #cutUncommitted(): void {
     cutUncommitted(this.#connection, this.#logDescriptor, this.#keptBytes);
+    if (this.logBytes() > this.#checkpointDueBytes) void this.checkpoint();
   }
 
   /** Makes all commits so far durable. A failed sync is never tried again. */
@@ -305,7 +290,7 @@ export class WriteAheadLog {
    * short
    */
   prepareSnapshot(): Promise<unknown> | undefined {
-    const isLong = !this.#isClosed && fstatSync(this.#logDescriptor).size > fewPages * pageBytes;
+    const isLong = !this.#isClosed && this.logBytes() > fewPages * pageBytes;
     return isLong ? this.checkpoint() : undefined;
   }
 
@@ -471,12 +456,12 @@ export class WriteAheadLog {
 
   async #checkpoint(): Promise<void> {
     this.#connection.check();
-    this.#bytesAtCheckpointStart = fstatSync(this.#logDescriptor).size;
+    this.#bytesAtCheckpointStart = this.logBytes();
     const isDue = this.#bytesAtCheckpointStart > this.#checkpointDueBytes;
     try {
       const canComplete = await this.#copyBesideWrites();
       this.#logSizeLimitBytes = nextLogSizeLimit(this.#files, {
-        grownBytes: fstatSync(this.#logDescriptor).size - this.#bytesAtCheckpointStart,
+        grownBytes: this.logBytes() - this.#bytesAtCheckpointStart,
         busyFileBytes: isDue ? this.fileBytes() : 0,
       });
       await this.#finishCheckpoint(canComplete);
