@@ -23,8 +23,8 @@ function baseAt(index: number, change: Partial<RangeState> = {}): Parts {
 }
 
 /** @returns the positions of the requests that go first */
-function firstOf(queued: readonly Parts[], id = 1): number[] {
-  const partition = { id, storage: { durableBase: undefined } };
+function firstOf(queued: readonly Parts[], id = 1, range = firstRangeState): number[] {
+  const partition = { id, storage: { durableBase: { range, parts: [] } } };
   const queue = queued.map(
     (parts) => ({ partition, write: partitionWrite(id, parts) }) as unknown as StorageRequest,
   );
@@ -44,8 +44,10 @@ test("a leader's snapshot keeps its place, and no base passes it", () => {
 });
 
 test('the base after a split or merge keeps its place', () => {
-  for (const change of [{ version: 1 }, { sealedFor: 2 }, { isEmptied: true }])
+  for (const change of [{ version: 1 }, { isEmptied: true }])
     assert.deepEqual(firstOf([entryAt(10), baseAt(9, change), compaction]), []);
+  const sealed = { ...firstRangeState, version: 1, sealedFor: 2 };
+  assert.deepEqual(firstOf([entryAt(10), baseAt(9, sealed), compaction], 1, sealed), []);
 });
 
 test('the base of the system partition keeps its place', () => {
