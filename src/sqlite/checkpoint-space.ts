@@ -1,8 +1,11 @@
-// Decides whether a transaction may commit on a nearly full disk. New pages take space twice until
-// SQLite's checkpoint has ended: in the write-ahead log, and in the database's file. A checkpoint
-// without that space would fill the disk, and could never free the log. Only a rollback gives the
-// space back, so such a transaction must not commit.
+// Keeps a commit from taking the space that SQLite's next checkpoint needs. New pages take space
+// twice until that checkpoint has ended: in the write-ahead log, and in the database's file. A
+// checkpoint without that space would fill the disk, and could never free the log. Only a rollback
+// gives the space back, so such a transaction must not commit.
 
+import { closeSync, openSync, unlinkSync, writeSync } from 'node:fs';
+import { isSystemError } from '../base/thrown.ts';
+import { isOutOfSpace } from '../wal/files/files.ts';
 import type { Connection } from './connection.ts';
 import { type Files, freeBytesOf } from './files.ts';
 import { fullError } from './health.ts';
@@ -14,17 +17,59 @@ interface Committing {
   readonly log: WriteAheadLog;
 }
 
-/** Called before a commit. @throws the failure of the connection, as from a full disk */
-export function checkSpaceForCheckpoint({ files, connection, log }: Committing): void {
-  if (!files.isKept) return;
+/** Commits the open transaction. @throws the failure of the connection, as from a full disk */
+export function commitIfCheckpointFits(database: Committing): void {
+  const descriptor = database.files.isKept ? claimSpace(database) : undefined;
+  try {
+    database.connection.step('COMMIT');
+  } finally {
+    if (descriptor !== undefined) closeSync(descriptor);
+  }
+}
+
+/** @returns a file that holds the checkpoint's space, if the commit could take that */
+function claimSpace({ files, connection, log }: Committing): number | undefined {
   const pageCount = log.pragma('page_count');
   const growthBytes = pageCount * log.pageBytes - log.fileBytes();
-  // The store of the Raft log leaves this much free.
-  if (growthBytes <= walLimits.usualBytes) return;
-  const unloggedBytes = Math.max(0, growthBytes - log.logBytes());
-  if (growthBytes + unloggedBytes <= freeBytesOf(files)) return;
-  // A transaction that adds no page, such as one that deletes rows, makes nothing worse.
-  if (pageCount <= (log.committedPageCount() ?? 0)) return;
-  const reason = `the disk has no space for ${growthBytes} more bytes of the database`;
-  throw connection.fail(fullError(reason));
+  if (growthBytes <= 0) return undefined;
+  const freeBytes = freeBytesOf(files);
+  // The commit writes the changed pages that are still in the cache. SQLite does not tell how many
+  // they are, so on a tight disk only the attempt shows whether they fit.
+  const cachedBytesMax = 1_024 * connection.cacheKib;
+  if (growthBytes + cachedBytesMax <= freeBytes) return undefined;
+  const refusal = (): unknown =>
+    connection.fail(
+      fullError(`the disk has no space for ${growthBytes} more bytes of the database`),
+    );
+  if (growthBytes > freeBytes) {
+    const rollback = log.afterRollback();
+    if (growthBytes <= freeBytes + rollback.freedBytes) throw refusal();
+    // The space was missing before. Rows may still be deleted, and the log's usual size be used.
+    if (pageCount > (rollback.pageCount ?? 0) && growthBytes > walLimits.usualBytes)
+      throw refusal();
+    return undefined;
+  }
+  try {
+    return placeholderOf(`${files.path}-space`, growthBytes);
+  } catch (error) {
+    if (isOutOfSpace(error)) throw refusal();
+    // A precaution that cannot be taken, as without a free descriptor, must not stop a replica.
+    if (isSystemError(error)) return undefined;
+    throw error;
+  }
+}
+
+/** Opens a file of this size. It has no name, so not even a kill leaves it behind. */
+function placeholderOf(path: string, byteLength: number): number {
+  const descriptor = openSync(path, 'w');
+  try {
+    unlinkSync(path);
+    const zeros = new Uint8Array(Math.min(byteLength, 1_048_576));
+    for (let restBytes = byteLength; restBytes > 0; )
+      restBytes -= writeSync(descriptor, zeros, 0, Math.min(restBytes, zeros.byteLength));
+    return descriptor;
+  } catch (error) {
+    closeSync(descriptor);
+    throw error;
+  }
 }

@@ -6,7 +6,7 @@ import { syncBuiltinESMExports } from 'node:module';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { checkSpaceForCheckpoint } from './checkpoint-space.ts';
+import { commitIfCheckpointFits } from './checkpoint-space.ts';
 import { Connection } from './connection.ts';
 import { inlineDisk } from './disk.ts';
 import type { Files } from './files.ts';
@@ -157,19 +157,21 @@ function mockFs(t: TestContext, name: 'statfsSync' | 'writeSync', replacement?: 
   return mock;
 }
 
-test('only a transaction that adds pages is refused if its checkpoint would find no space', async (t) => {
-  const { log, files, connection } = await checkpointed(t, 0);
+test('where the space for a checkpoint is missing, only a transaction that adds pages is refused', async (t) => {
+  const database = await checkpointed(t, 0);
+  const { log, files, connection } = database;
+  refuseCheckpoints(t, files);
   let bavail = 1_500_000;
   mockFs(t, 'statfsSync', () => ({ bavail, bsize: 1, blocks: 1 }));
   spill(connection);
-  checkSpaceForCheckpoint({ files, connection, log });
-  connection.raw.exec('COMMIT; BEGIN; DELETE FROM t WHERE rowid = 1');
+  commitIfCheckpointFits(database);
+  log.noteCommit();
   bavail = 500_000;
-  checkSpaceForCheckpoint({ files, connection, log });
-  connection.raw.exec('COMMIT');
+  connection.raw.exec('BEGIN; DELETE FROM t WHERE rowid = 1');
+  commitIfCheckpointFits(database);
   spill(connection);
   assert.throws(
-    () => checkSpaceForCheckpoint({ files, connection, log }),
+    () => commitIfCheckpointFits(database),
     (error) => isFull(error, files),
   );
 });

@@ -147,13 +147,14 @@ export class WriteAheadLog {
     return fstatSync(this.#fileDescriptor).size;
   }
 
-  logBytes(): number {
+  #logBytes(): number {
     return fstatSync(this.#logDescriptor).size;
   }
 
-  /** The size of the database at the log's last commit, if it has one. Needs the write lock. */
-  committedPageCount(): number | undefined {
-    return lastCommitIn(this.#logDescriptor).pageCount;
+  /** What a rollback of the open transaction would leave and free. */
+  afterRollback(): { readonly pageCount: number | undefined; readonly freedBytes: number } {
+    const { pageCount, endOffset } = lastCommitIn(this.#logDescriptor);
+    return { pageCount, freedBytes: this.#logBytes() - Math.max(this.#keptBytes, endOffset) };
   }
 
   usedBytes(): number {
@@ -227,7 +228,7 @@ export class WriteAheadLog {
         // that has thrown may have taken much, although its transaction was committed.
         if (!isLocked(error)) this.#keptBytes = 0;
         cutUncommitted(this.#connection, this.#logDescriptor, this.#keptBytes);
-        this.#checkpointDueBytes = this.logBytes() + walLimits.usualBytes;
+        this.#checkpointDueBytes = this.#logBytes() + walLimits.usualBytes;
       })
       .catch((error: unknown) => this.#fail(error))
       .finally(() => {
@@ -243,7 +244,7 @@ export class WriteAheadLog {
   noteRollback(): void {
     if (this.#isClosed) return;
     cutUncommitted(this.#connection, this.#logDescriptor, this.#keptBytes);
-    if (this.logBytes() > this.#checkpointDueBytes) void this.checkpoint();
+    if (this.#logBytes() > this.#checkpointDueBytes) void this.checkpoint();
   }
 
   /** Makes all commits so far durable. A failed sync is never tried again. */
@@ -290,7 +291,7 @@ export class WriteAheadLog {
    * short
    */
   prepareSnapshot(): Promise<unknown> | undefined {
-    const isLong = !this.#isClosed && this.logBytes() > fewPages * pageBytes;
+    const isLong = !this.#isClosed && this.#logBytes() > fewPages * pageBytes;
     return isLong ? this.checkpoint() : undefined;
   }
 
@@ -456,12 +457,12 @@ export class WriteAheadLog {
 
   async #checkpoint(): Promise<void> {
     this.#connection.check();
-    this.#bytesAtCheckpointStart = this.logBytes();
+    this.#bytesAtCheckpointStart = this.#logBytes();
     const isDue = this.#bytesAtCheckpointStart > this.#checkpointDueBytes;
     try {
       const canComplete = await this.#copyBesideWrites();
       this.#logSizeLimitBytes = nextLogSizeLimit(this.#files, {
-        grownBytes: this.logBytes() - this.#bytesAtCheckpointStart,
+        grownBytes: this.#logBytes() - this.#bytesAtCheckpointStart,
         busyFileBytes: isDue ? this.fileBytes() : 0,
       });
       await this.#finishCheckpoint(canComplete);

@@ -1,6 +1,7 @@
 // One seeded plan of `steps.ts` on one disk. The seed decides the steps, their sizes and the
 // restarts. The node runs in real time, so a seed does not repeat the order of all events.
 
+import { spawnSync } from 'node:child_process';
 import { must } from '../../../src/base/assert.ts';
 import { seededRandom } from '../../../src/base/random.ts';
 import type { SmallDisk } from '../../support/disk-faults.ts';
@@ -36,11 +37,16 @@ export async function runPlan(
         await expectWrite('the removal of the rows', () => filled.clear());
         if (random.below(3) === 0) await filled.restart();
       } catch (cause) {
-        throw new Error(`seed ${seed} fails in step ${at + 1} of ${plan.join(', ')}`, { cause });
+        const where = `seed ${seed} fails in step ${at + 1} of ${plan.join(', ')}`;
+        throw new Error(`${where}; the disk has, in KiB:\n${usageOf(disk)}`, { cause });
       }
     }
   } finally {
     await filled.close();
   }
   return filled.acknowledgedCount;
+}
+
+function usageOf({ path }: SmallDisk): string {
+  return spawnSync('du', ['-ak', '.'], { cwd: path, encoding: 'utf8' }).stdout;
 }

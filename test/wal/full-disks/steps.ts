@@ -7,6 +7,7 @@ import { until } from '../../support/until.ts';
 import {
   checkpointBytes,
   counterNames,
+  diskMib,
   expectWrite,
   type FilledNode,
   logOverheadBytes,
@@ -68,8 +69,8 @@ export const steps = {
 
   /** The dry run of a migration, by a function or in SQL, writes more than the disk can take. */
   async dryRun(filled, random) {
-    const roomBytes = await leaveRoomAfterRows(filled, random);
-    const count = rowCountOf(roomBytes + 72 * mib);
+    await leaveRoomAfterRows(filled, random);
+    const count = rowCountOf(diskMib * mib);
     await filled.restart({ count, isFunction: random.below(3) > 0 });
     await until('the dry run has failed', () => filled.events.has('migration-failed'));
     await expectCounting(filled, random, checkpointBytes);
