@@ -258,6 +258,17 @@ test('a store that refuses batches comes to rest although copying cannot free it
   await assertRefusalsAreFree(log);
 });
 
+test('a full store without a dead file copies nothing', async () => {
+  const log = await behindQuietPartition(6, 0);
+  await log.rest();
+  log.leaveRoom(-2 * segmentBytes);
+  const { stepCount } = log.disk;
+  await assert.rejects(log.append(1, 1), { code: 'DISK_FULL' });
+  await log.rest();
+  assert.equal(log.disk.stepCount, stepCount);
+  await log.wal.close();
+});
+
 test('a store does not try again and again to copy what cannot fit', async () => {
   const log = await withFewDeadFiles();
   await log.wal.close();

@@ -1,7 +1,8 @@
 // A log that has filled its disk: the replica takes a checkpoint by itself, if that frees anything.
 
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { mock, test } from 'node:test';
+import { must } from '../../../src/base/assert.ts';
 import type { NodeOptions } from '../../../src/index.ts';
 import { electionMs, type NodeCluster, nodeCluster, text } from '../../support/node-cluster.ts';
 
@@ -17,6 +18,13 @@ async function fillLogs(
   beforeFull?: () => void,
 ): Promise<{ readonly refused: Promise<unknown> }> {
   await cluster.openAll();
+  return await fillOpenLogs(cluster, beforeFull);
+}
+
+async function fillOpenLogs(
+  cluster: NodeCluster,
+  beforeFull?: () => void,
+): ReturnType<typeof fillLogs> {
   const node = cluster.node(await cluster.leader());
   for (const each of texts) await cluster.drive(node.replicate(1, 'put', text(each)));
   await cluster.converge();
@@ -99,6 +107,89 @@ test('a checkpoint that has found no space is repeated, but not at every tick', 
   assert.equal(observed.filter(({ name }) => name === 'snapshot-not-stored').length, 2);
   disk.snapshotState = 'good';
   await cluster.drive(refused);
+});
+
+test('no state is written again whose last snapshot would not fit', async () => {
+  await using cluster = clusterWith({});
+  const { disk } = cluster.seat('a');
+  await cluster.openAll();
+  const node = cluster.node(await cluster.leader());
+  await cluster.drive(node.replicate(1, 'put', text('first')));
+  await cluster.drive(node.checkpoint(1));
+  await fillOpenLogs(cluster, () => {
+    disk.space = { freeBytes: 1, totalBytes: 1_000_000 };
+  });
+  await cluster.run(20 * electionMs);
+  assert.ok(node.status().diskFull);
+  disk.space = { freeBytes: 100_000, totalBytes: 1_000_000 };
+  await cluster.until(() => !node.status().diskFull, 'the log is shortened');
+});
+
+test('a full disk has at most two states written at a time', async () => {
+  const { promise: released, resolve: release } = Promise.withResolvers<Uint8Array>();
+  let snapshotCount = 0;
+  const snapshot = (): Promise<Uint8Array> => {
+    snapshotCount += 1;
+    return released;
+  };
+  const machine = () => ({ apply() {}, restore() {}, snapshot });
+  const settings = { trailingEntries: 0 };
+  await using cluster = nodeCluster({ nodes: 1, partitions: 4, machine, settings });
+  await cluster.openAll();
+  const node = cluster.node('a');
+  for (const id of [1, 2, 3, 4]) await cluster.drive(node.replicate(id, 'put', text('first')));
+  cluster.seat('a').disk.fill();
+  node.replicate(1, 'put', text('refused')).catch(() => {});
+  await cluster.run(30 * electionMs);
+  const begunCount = snapshotCount;
+  release(new Uint8Array(1));
+  cluster.seat('a').disk.makeRoom();
+  assert.equal(begunCount, 2);
+});
+
+test('a replica that has stopped takes no checkpoint on a full disk', async () => {
+  const snapshot = mock.fn(() => new Uint8Array(1));
+  const apply = mock.fn();
+  const machine = () => ({ apply, restore() {}, snapshot });
+  await using cluster = nodeCluster({
+    nodes: 1,
+    partitions: 2,
+    machine,
+    settings: { trailingEntries: 1 },
+  });
+  await cluster.openAll();
+  const node = cluster.node('a');
+  for (const each of texts) await cluster.drive(node.replicate(1, 'put', text(each)));
+  apply.mock.mockImplementationOnce(() => assert.fail('the state is half changed'));
+  await cluster.driveFailure(node.replicate(1, 'put', text('fatal')));
+  cluster.seat('a').disk.fill();
+  node.replicate(2, 'put', text('refused')).catch(() => {});
+  await cluster.run(20 * electionMs);
+  assert.ok(node.status().diskFull);
+  assert.equal(snapshot.mock.callCount(), 0);
+  const { checkpoints } = must(cluster.seat('a').layers, 'it is open').replicas;
+  assert.ok(
+    [...checkpoints.inProgress].every(({ id }) => id !== 1),
+    'it keeps no other waiting',
+  );
+});
+
+test('a log whose base a graceful stop has left is shortened up to that base', async () => {
+  await using cluster = clusterWith({}, 3);
+  await cluster.openAll();
+  const leader = await cluster.leader();
+  for (const each of texts)
+    await cluster.drive(cluster.node(leader).replicate(1, 'put', text(each)));
+  await cluster.converge();
+  const [follower = ''] = cluster.followers(leader);
+  await cluster.close(follower);
+  const node = await cluster.open(follower);
+  await cluster.converge();
+  cluster.seat(follower).disk.fill({ untilCompaction: true });
+  await cluster.drive(cluster.node(leader).replicate(1, 'put', text('refused')));
+  await cluster.until(() => node.status().diskFull, 'the disk is known to be full');
+  await cluster.converge();
+  assert.deepEqual(textsOf(cluster, follower), [...texts, 'refused']);
 });
 
 for (const [what, settings] of [

@@ -5,7 +5,12 @@ import { test } from 'node:test';
 import type { PartitionWrite } from '../../../ports/wal.ts';
 import type { Entry } from '../../../raft/types.ts';
 import { membersOf } from '../../../testing/contracts/wal/model.ts';
-import { encodeDescriptor, type RangeState } from '../../shared/index.ts';
+import {
+  borrowedPart,
+  encodeDescriptor,
+  type RangeState,
+  type SnapshotDescriptor,
+} from '../../shared/index.ts';
 import { firstRangeState } from '../state/ranges.ts';
 import type { StorageRequest } from '../state/writer.ts';
 import { overtakingIn } from './overtaking.ts';
@@ -23,8 +28,12 @@ function baseAt(index: number, change: Partial<RangeState> = {}): Parts {
 }
 
 /** @returns the positions of the requests that go first */
-function firstOf(queued: readonly Parts[], id = 1, range = firstRangeState): number[] {
-  const partition = { id, storage: { durableBase: { range, parts: [] } } };
+function firstOf(
+  queued: readonly Parts[],
+  id = 1,
+  durable: Partial<SnapshotDescriptor> = {},
+): number[] {
+  const partition = { id, storage: { durableBase: { parts: [], ...durable } } };
   const queue = queued.map(
     (parts) => ({ partition, write: partitionWrite(id, parts) }) as unknown as StorageRequest,
   );
@@ -43,11 +52,18 @@ test("a leader's snapshot keeps its place, and no base passes it", () => {
   assert.deepEqual(firstOf([entryAt(10), { ...baseAt(8), resetLog: true }, baseAt(9)]), []);
 });
 
+test('a base that comes with a term or vote keeps its place', () => {
+  const hardState = { term: 2, votedFor: 1, commitIndex: 10 };
+  assert.deepEqual(firstOf([entryAt(10), { ...baseAt(9), hardState }]), []);
+});
+
 test('the base after a split or merge keeps its place', () => {
   for (const change of [{ version: 1 }, { isEmptied: true }])
     assert.deepEqual(firstOf([entryAt(10), baseAt(9, change), compaction]), []);
   const sealed = { ...firstRangeState, version: 1, sealedFor: 2 };
-  assert.deepEqual(firstOf([entryAt(10), baseAt(9, sealed), compaction], 1, sealed), []);
+  assert.deepEqual(firstOf([entryAt(10), baseAt(9, sealed), compaction], 1, { range: sealed }), []);
+  const parts = [{ name: borrowedPart, byteLength: 0 }];
+  assert.deepEqual(firstOf([entryAt(10), baseAt(9), compaction], 1, { parts }), []);
 });
 
 test('the base of the system partition keeps its place', () => {
