@@ -147,34 +147,21 @@ test('a full disk has at most two states written at a time', async () => {
   assert.equal(begunCount, 2);
 });
 
-test('a replica that has stopped takes no checkpoint on a full disk', async () => {
-  const snapshot = mock.fn(() => new Uint8Array(1));
-  const apply = mock.fn();
-  const machine = () => ({ apply, restore() {}, snapshot });
-  await using cluster = nodeCluster({
-    nodes: 1,
-    partitions: 2,
-    machine,
-    settings: { trailingEntries: 1 },
-  });
-  await cluster.openAll();
-  const node = cluster.node('a');
-  for (const each of texts) await cluster.drive(node.replicate(1, 'put', text(each)));
-  apply.mock.mockImplementationOnce(() => assert.fail('the state is half changed'));
-  await cluster.driveFailure(node.replicate(1, 'put', text('fatal')));
-  cluster.seat('a').disk.fill();
-  node.replicate(2, 'put', text('refused')).catch(() => {});
-  await cluster.run(20 * electionMs);
-  assert.ok(node.status().diskFull);
-  assert.equal(snapshot.mock.callCount(), 0);
-  const { checkpoints } = must(cluster.seat('a').layers, 'it is open').replicas;
-  assert.ok(
-    [...checkpoints.inProgress].every(({ id }) => id !== 1),
-    'it keeps no other waiting',
-  );
+test('a slow checkpoint on a full disk gets no others queued behind it', async () => {
+  const { promise: released, resolve: release } = Promise.withResolvers<Uint8Array>();
+  const snapshot = mock.fn(() => released);
+  const machine = () => ({ apply() {}, restore() {}, snapshot });
+  await using cluster = nodeCluster({ nodes: 1, machine, settings: { trailingEntries: 1 } });
+  await fillLogs(cluster);
+  await cluster.run(50 * electionMs);
+  const { partitions } = must(cluster.seat('a').layers, 'it is open').replicas;
+  const pauses = partitions.get(1)?.applyState.pauses;
+  release(new Uint8Array(1));
+  assert.equal(snapshot.mock.callCount(), 1);
+  assert.equal(pauses, undefined);
 });
 
-test('a log whose base a graceful stop has left is shortened up to that base', async () => {
+test('a log whose base is its last applied entry is shortened without another snapshot', async () => {
   await using cluster = clusterWith({}, 3);
   await cluster.openAll();
   const leader = await cluster.leader();
@@ -182,14 +169,21 @@ test('a log whose base a graceful stop has left is shortened up to that base', a
     await cluster.drive(cluster.node(leader).replicate(1, 'put', text(each)));
   await cluster.converge();
   const [follower = ''] = cluster.followers(leader);
+  cluster.node(follower).retain(1, 1, 'reader');
+  await cluster.drive(cluster.node(leader).checkpoint(1));
+  await cluster.run(electionMs);
   await cluster.close(follower);
   const node = await cluster.open(follower);
   await cluster.converge();
-  cluster.seat(follower).disk.fill({ untilCompaction: true });
+  const { disk } = cluster.seat(follower);
+  const earlierCount = disk.batches.length;
+  disk.fill({ untilCompaction: true });
   await cluster.drive(cluster.node(leader).replicate(1, 'put', text('refused')));
   await cluster.until(() => node.status().diskFull, 'the disk is known to be full');
   await cluster.converge();
   assert.deepEqual(textsOf(cluster, follower), [...texts, 'refused']);
+  const writes = disk.batches.slice(earlierCount).flatMap((batch) => batch.writes);
+  assert.ok(writes.every(({ partitionId, base }) => partitionId !== 1 || base === undefined));
 });
 
 for (const [what, settings] of [

@@ -78,7 +78,8 @@ async function takeOwnCheckpoint(
   // A snapshot from the leader may have replaced the log meanwhile.
   if (term === undefined || index < partition.storage.baseIndex) return;
   try {
-    // A graceful stop leaves a base without compacting the log.
+    // An earlier process may have stored this base without compacting the log. A second snapshot
+    // would get the name of the stored one.
     if (index === partition.storage.baseIndex)
       allowCompaction(replicas, partition, { index, membersIndex: index });
     else await advanceBaseOfMachine(replicas, partition, { index, term });
