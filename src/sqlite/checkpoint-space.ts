@@ -3,11 +3,11 @@
 // checkpoint without that space would fill the disk, and could never free the log. Only a rollback
 // gives the space back, so such a transaction must not commit.
 
-import { closeSync, openSync, unlinkSync, writeSync } from 'node:fs';
+import { closeSync, openSync, writeSync } from 'node:fs';
 import { isSystemError } from '../base/thrown.ts';
-import { isOutOfSpace } from '../wal/files/files.ts';
+import { removePathSync } from '../ports/file-system.ts';
 import type { Connection } from './connection.ts';
-import { type Files, freeBytesOf } from './files.ts';
+import { type Files, freeBytesOf, isDiskFullError } from './files.ts';
 import { fullError } from './health.ts';
 import { type WriteAheadLog, walLimits } from './write-ahead-log.ts';
 
@@ -52,7 +52,7 @@ function claimSpace({ files, connection, log }: Committing): number | undefined 
   try {
     return placeholderOf(`${files.path}-space`, growthBytes);
   } catch (error) {
-    if (isOutOfSpace(error)) throw refusal();
+    if (isDiskFullError(error)) throw refusal();
     // A precaution that cannot be taken, as without a free descriptor, must not stop a replica.
     if (isSystemError(error)) return undefined;
     throw error;
@@ -63,7 +63,7 @@ function claimSpace({ files, connection, log }: Committing): number | undefined 
 function placeholderOf(path: string, byteLength: number): number {
   const descriptor = openSync(path, 'w');
   try {
-    unlinkSync(path);
+    removePathSync(path);
     const zeros = new Uint8Array(Math.min(byteLength, 1_048_576));
     for (let restBytes = byteLength; restBytes > 0; )
       restBytes -= writeSync(descriptor, zeros, 0, Math.min(restBytes, zeros.byteLength));

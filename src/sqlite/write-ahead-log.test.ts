@@ -135,6 +135,18 @@ test('a rollback keeps the commits behind a frame that has no salt', async (t) =
   assert.equal(rowCountOf(files), 2);
 });
 
+test('a long commit at the end of a checkpoint gets the next one without further writes', async (t) => {
+  const { log, size, connection } = await checkpointed(t, 0);
+  spill(connection);
+  connection.raw.exec('COMMIT');
+  // The commit finds the checkpoint that has just let it continue.
+  t.mock.method(log, 'checkpoint', async () => {}, { times: 1 });
+  log.noteCommit();
+  assert.ok((await size()) > small.busyBytesMax);
+  log.checkpointIfLong();
+  assert.ok((await size()) <= small.busyBytesMax);
+});
+
 test('a checkpoint that finds no space gets that of a command which was undone', async (t) => {
   const { log, size, files, connection, write } = await checkpointed(t, 0);
   refuseCheckpoints(t, files);

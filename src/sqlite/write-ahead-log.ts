@@ -215,7 +215,9 @@ export class WriteAheadLog {
     if (this.#reviewedCommitCount === this.#commitCount)
       this.#logSizeLimitBytes = walLimits.usualBytes;
     this.#reviewedCommitCount = this.#commitCount;
-    if (this.#checkpointDueBytes > this.#logSizeLimitBytes) void this.checkpoint();
+    // A commit that a checkpoint has held up may come before that ends, and so begin no other.
+    const isMissed = this.#keptBytes > this.#checkpointDueBytes;
+    if (isMissed || this.#checkpointDueBytes > this.#logSizeLimitBytes) void this.checkpoint();
   }
 
   /** Never rejects. A later checkpoint does what a full disk, a lock or a deleted log prevents. */
@@ -558,10 +560,7 @@ export class WriteAheadLog {
     if (this.#pinnedConnection?.isTransaction === true) this.#pinnedConnection.exec('COMMIT');
   }
 
-  /**
-   * Waits for exclusive use, which checkpoints and snapshots take in turn. @returns the function
-   * that releases it
-   */
+  /** Waits for exclusive use, which checkpoints and snapshots take in turn. @returns its end */
   async #acquireLock(): Promise<() => void> {
     const before = this.#lockQueue;
     const { promise, resolve } = Promise.withResolvers<void>();
