@@ -35,14 +35,15 @@ export function unhandledOf(
   });
 }
 
-/** How many records `work` reads from the journal before it returns. */
-export function readCountOf({ journal }: ServiceStore, work: () => void): number {
+/** How many records each walk through the journal reads, until `work` returns. */
+export function walksOf({ journal }: ServiceStore, work: () => void): number[] {
   const recordsAfter = journal.recordsAfter.bind(journal);
   const own = Object.getOwnPropertyDescriptor(journal, 'recordsAfter');
-  let count = 0;
+  const walks: number[] = [];
   journal.recordsAfter = function* (position, kind) {
+    const at = walks.push(0) - 1;
     for (const record of recordsAfter(position, kind)) {
-      count += 1;
+      walks[at] = (walks[at] ?? 0) + 1;
       yield record;
     }
   };
@@ -52,5 +53,5 @@ export function readCountOf({ journal }: ServiceStore, work: () => void): number
     if (own === undefined) Reflect.deleteProperty(journal, 'recordsAfter');
     else Object.defineProperty(journal, 'recordsAfter', own);
   }
-  return count;
+  return walks;
 }

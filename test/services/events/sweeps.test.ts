@@ -20,13 +20,7 @@ import type { JournalRecord } from '../../../src/services/service/store.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../../src/testing/snapshot-bytes.ts';
 import { timestampAt } from '../../../src/time/timestamp.ts';
-import {
-  bytesOf,
-  eventsOf,
-  readCountOf,
-  storeOf,
-  unhandledOf,
-} from '../../support/journal-probe.ts';
+import { bytesOf, eventsOf, storeOf, unhandledOf, walksOf } from '../../support/journal-probe.ts';
 import { lowerLimits } from '../../support/lower-limits.ts';
 import { outboxOf, type stores } from '../../support/outbox.ts';
 import { sqliteReplica } from '../../support/sqlite-replica.ts';
@@ -78,7 +72,7 @@ async function runLog(seed: number, kinds: readonly (typeof stores)[number][], r
     const results: unknown[] = [];
     for (const each of machines) {
       const applying = () => results.push(each.apply([{ ...place, ...input, restored: false }]));
-      const readCount = readCountOf(storeOf(each), applying);
+      const readCount = walksOf(storeOf(each), applying).reduce((sum, count) => sum + count, 0);
       // One step for each kind, and the oldest record for each consumer that guards it.
       assert.ok(readCount <= 2 * 9 + consumers.length, `${readCount} records were read`);
     }

@@ -146,6 +146,7 @@ export const model: Model<StateMachine, keyof typeof counters> = {
     const retention = new Retention(run, journal.bytesMax);
     const hooks = { run, service, whenFull, retention, keys: new Map(), mayDrop, isGone: false };
     const viewers: Viewers = { run, service, mayDrop: journal.keptBytes < roomy, all: new Map() };
+    const losesAnswers = run.random.below(3) === 0;
     const finished = Promise.withResolvers<void>();
     const world: World = {
       run,
@@ -165,6 +166,9 @@ export const model: Model<StateMachine, keyof typeof counters> = {
     let serial = 0;
     return {
       ...serviceParts(() => () => retention.watch(service())),
+      // Any frame may be lost, also while its connection stays.
+      delayOf: ({ kind }) =>
+        losesAnswers && kind === 'callResponse' && run.random.below(30) === 0 ? Infinity : 0,
       async actor(process) {
         const { over } = process;
         await Promise.all([
@@ -283,7 +287,7 @@ async function consume(world: World, process: ModelProcess, end: Promise<unknown
     } catch (error) {
       if (!isKommanderError(error)) throw error;
       if (isKommanderError(error, 'CURSOR_GONE')) {
-        const mayDrop = retention.hasExceeded('mails');
+        const mayDrop = retention.isOvertaken('mails');
         run.check(mayDrop && error.details.reason === 'dropped', keptRule, () => error.message);
         world.isConsumerGone = true;
       }

@@ -101,8 +101,8 @@ export async function runHooks(
       'A consumer that has commands refused loses no event',
       () => error.message,
     );
-    const rule = 'A consumer loses an event only if its unhandled events exceed the journal';
-    run.check(hooks.retention.hasExceeded(consumer), rule, () => error.message);
+    const rule = 'A consumer ends only if it has lost an event';
+    run.check(hooks.retention.isOvertaken(consumer), rule, () => error.message);
     hooks.isGone = true;
   }
 }
