@@ -31,8 +31,8 @@ async function failingConsumer(cluster: Cluster, options = {}) {
     state.handled.push(text);
   };
   const all = { attempts: 100, backoffMs: 200, onError() {}, ...options };
-  cluster.consume(handle, all).ended.catch((error: { code: string }) => {
-    state.error = error.code;
+  cluster.consume(handle, all).ended.catch((error: unknown) => {
+    state.error = (error as { code: string }).code;
   });
   await cluster.run(100);
   return state;
@@ -85,7 +85,7 @@ for (const store of stores) {
     await using cluster = await outbox({ store, partitions: 2 });
     const { drive, machine } = cluster;
     const node = cluster.node('a');
-    const candidates = [...'abcdefghijklmnop'];
+    const candidates = 'abcdefghijklmnop'.split('');
     const keys = [1, 2].map((id) => candidates.find((key) => node.partitionOf(key) === id) ?? '');
     const backlog = texts(60, (at) => keys[at % 2] ?? '');
     async function whileAbsent(work: () => Promise<unknown>): Promise<number | string> {

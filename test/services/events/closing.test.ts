@@ -55,10 +55,10 @@ test('a node without a quorum does not wait for its consumers (slow)', async () 
 
 test('a handler that closes its node does not wait for itself (slow)', async () => {
   let ms: number | undefined;
-  await using cluster = await busyCluster(async ({ time, node }) => {
-    const beganMs = time.monotonicMs();
-    await node('b').close();
-    ms = time.monotonicMs() - beganMs;
+  await using cluster = await busyCluster(async (own) => {
+    const beganMs = own.time.monotonicMs();
+    await own.node('b').close();
+    ms = own.time.monotonicMs() - beganMs;
   });
   await cluster.until(() => ms !== undefined, 'the closing', 2 * handOverMsMax);
   assert.ok((ms ?? Infinity) < handOverMsMax / 2, `${ms} ms`);

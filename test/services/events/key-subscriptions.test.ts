@@ -135,7 +135,7 @@ test('subscriptions that catch up take turns, and each reads past other keys in 
     }),
   );
   const spans: number[] = [];
-  const { recordsOfKey } = JournalList.prototype;
+  const recordsOfKey = Reflect.get(JournalList.prototype, 'recordsOfKey');
   const pageCounts = new Map<number, number>();
   t.mock.method(
     JournalList.prototype,

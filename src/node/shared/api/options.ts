@@ -223,7 +223,7 @@ export interface NodeOptions {
   /**
    * Refuses the features that would prevent a
    * [downgrade](docs/operate/upgrade.md#keep-a-downgrade-possible) to this generation of releases.
-   * Range: 1 to 13. Default: 13.
+   * Range: 1 to 14. Default: 14.
    */
   readonly holdGeneration?: number;
   /**

@@ -20,7 +20,8 @@ export async function checkHandOver(
   const key = 'handed over';
   const seen: string[] = [];
   const ending = new AbortController();
-  function consume({ node, sleep }: ModelProcess): Promise<unknown> {
+  function consume(process: ModelProcess): Promise<unknown> {
+    const { node } = process;
     const options = { consumer: 'deployed', from: 'now', leaseMs, signal: ending.signal } as const;
     return answerOf(() =>
       node.consume(
@@ -28,7 +29,7 @@ export async function checkHandOver(
         async ({ event }) => {
           if (event.key !== key) return;
           seen.push(`${event.data} on ${node.nodeId}`);
-          await sleep(handlerMs);
+          await process.sleep(handlerMs);
         },
         options,
       ),
