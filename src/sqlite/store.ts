@@ -37,7 +37,8 @@ import { decodeFocus } from '../services/state/outline.ts';
 import { tableStore } from '../services/state/state-store.ts';
 import { dataCodec } from '../services/table/data-codec.ts';
 import type { Database } from './api.ts';
-import { abandonTransaction, Connection, type Scope } from './connection.ts';
+import { type BlankDatabase, blankOf, sharedBlankOf } from './blank-database.ts';
+import { abandonTransaction, type Connection, type Scope } from './connection.ts';
 import { autoVacuumPragma } from './copies.ts';
 import { databaseOf } from './database.ts';
 import { DatabaseFile } from './database-file.ts';
@@ -49,21 +50,13 @@ import { Migrator } from './migrations/migrator.ts';
 import * as open from './open-database.ts';
 import { changeRows } from './operators/row-changes.ts';
 import { reportOtherKey, splitObstacleOf } from './other-keys.ts';
-import { OwnTables } from './own-tables.ts';
+import type { OwnTables } from './own-tables.ts';
 import { describedStatement } from './plans.ts';
 import { Queries } from './queries/queries.ts';
-import { checkStored, dryRunSources, migrate, schemaOf } from './schema.ts';
+import { checkStored, schemaOf } from './schema.ts';
 import { ownStatementBytesMax } from './statement-memory.ts';
 import type { EntryApplier } from './transaction.ts';
 
-/** An empty database in memory, which answers queries until a partition has a version. */
-interface BlankDatabase {
-  readonly connection: Connection;
-  readonly own: OwnTables;
-}
-
-/** A cache: a version never changes, and queries write nothing. */
-const blanks = new WeakMap<Version, BlankDatabase>();
 const hashEnd = 2 ** 32;
 
 export class SqliteStore implements ServiceStore {
@@ -397,9 +390,7 @@ export class SqliteStore implements ServiceStore {
   }
 
   #blankDatabase(): BlankDatabase {
-    const blank = blanks.get(this.#versions.newest) ?? blankOf(this.#versions);
-    blanks.set(this.#versions.newest, blank);
-    return blank;
+    return sharedBlankOf(this.#versions);
   }
 
   /** Commits and syncs the database. @returns the index of the last entry that survives a crash */
@@ -589,15 +580,6 @@ export class SqliteStore implements ServiceStore {
       ? (states.digest(described) ?? [])
       : states.outline(described, decodeFocus(focus));
   }
-}
-
-function blankOf(versions: Versions): BlankDatabase {
-  const connection = new Connection(':memory:');
-  const blank = { connection, own: new OwnTables(connection, '') };
-  const sources = dryRunSources();
-  if (schemaOf(versions.newest).isHistory) connection.raw.exec('PRAGMA foreign_keys = OFF');
-  migrate(connection, versions, { from: 0, to: versions.newest.number, sources });
-  return blank;
 }
 
 function lostResult(partitionId: number, index: LogIndex): Failure {

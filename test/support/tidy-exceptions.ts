@@ -10,7 +10,7 @@ export const weakTableExceptions: Readonly<Record<string, string>> = {
   'src/recipes/maps/history.ts': ofReplicatedState,
   'src/recipes/node/health.ts': ofReplicatedState,
   'src/sqlite/operators/needed-rows.ts': 'is a cache by a table of a schema, which never changes',
-  'src/sqlite/store.ts': 'is a cache by the versions of a service, which never change',
+  'src/sqlite/blank-database.ts': 'is a cache by the versions of a service, which never change',
   'src/services/data/rows.ts': "remembers a count for a user's objects, which must get no field",
   'src/services/state/heap-needs.ts': "remembers an estimate for a user's state, likewise",
 };

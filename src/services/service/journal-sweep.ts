@@ -27,9 +27,9 @@ export const sweepLimits = {
   stepBytes: 524_288,
   /** The positions that it covers, because it must also read past the records of other kinds. */
   stepPositions: 8_192,
-  /** Appends pay for this many bytes of reading with each of theirs, so sweeps keep up with them. */
+  /** Each appended byte pays for reading this many, so that sweeps keep up with appends. */
   pace: 4,
-  /** Throttles trimming: in SQLite, checking the oldest record at each append would cost a query. */
+  /** Throttles trimming: in SQLite, a look at the oldest record at each append costs a query. */
   pauseMs: 1_000,
 } as const;
 

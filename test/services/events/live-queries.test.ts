@@ -302,7 +302,7 @@ test('a lost answer delays a live query, or the state of a subscription, by one 
   const options = { key: 'key', from: { query: 'one', input: 'key' } } as const;
   const subscription = follow(cluster.node('d').subscribe(machine, options));
   await loseAnswerOf(() => {});
-  assert.deepEqual(subscription.items, []);
+  assert.equal(subscription.items.length, 0);
   await cluster.until(() => subscription.items.length > 0, 'the state', 15_000);
   assert.deepEqual([live.items, subscription.items[0]?.state?.answer], [[0, 1], 1]);
 });

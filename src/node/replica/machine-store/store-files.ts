@@ -1,6 +1,7 @@
 // The stores in `stateDirectory`. A service has a file there, with its companions. A raw machine
 // with `openReplicaStore` has a folder: the machine gets `data` in it, and the file `owner` names
-// the log and the partition that the store belongs to. `store-folder-lock.ts` keeps other nodes out.
+// the log and the partition that the store belongs to.
+// `store-folder-lock.ts` keeps other nodes out.
 
 import { existsSync, readdirSync } from 'node:fs';
 import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';

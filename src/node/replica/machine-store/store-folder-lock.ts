@@ -17,13 +17,6 @@ import {
 /** Not `LOCK`, because `stateDirectory` may be the directory of the log. */
 const lockName = 'stores.lock';
 
-interface SharedLock {
-  readonly taking: Promise<StoreLock | undefined>;
-  userCount: number;
-}
-
-const locks = new WeakMap<StoreHome, SharedLock>();
-
 /**
  * Lets this node use or delete the folder `path`. It creates `stateDirectory` if that is missing.
  *
@@ -31,14 +24,14 @@ const locks = new WeakMap<StoreHome, SharedLock>();
  * @throws WAL_LOCKED another node uses the directory
  */
 export async function lockStoreFolder(home: StoreHome, path: string): Promise<() => void> {
-  const shared = locks.get(home) ?? { taking: lockDirectory(dirname(path)), userCount: 0 };
-  locks.set(home, shared);
+  home.folderLock ??= { taking: lockDirectory(dirname(path)), userCount: 0 };
+  const shared = home.folderLock;
   shared.userCount += 1;
   let lock: StoreLock | undefined;
   const unlock = (): void => {
     shared.userCount -= 1;
     if (shared.userCount > 0) return;
-    locks.delete(home);
+    home.folderLock = undefined;
     lock?.unlock();
   };
   try {

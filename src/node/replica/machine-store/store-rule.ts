@@ -26,16 +26,11 @@ import { ownReplicaId } from '../../peers/index.ts';
 import { limitsIn, recoveredFrom, storedIndex, Wait } from '../../shared/index.ts';
 import { hasRoom, settleReads, submitRead } from '../reads/reads.ts';
 import type { Replicas } from '../state/context.ts';
-import { hasOtherVoter, type Partition } from '../state/partition.ts';
+import type { Partition } from '../state/partition.ts';
 import { scheduleTurn } from '../turns.ts';
 import { pauseApplying } from '../units/stages.ts';
 import { awaitAgreedStore, noteRecoveredStore } from './recovered-store.ts';
-import {
-  hasServiceStore,
-  isRestoreDurable,
-  isStoreUncertain,
-  noteStore,
-} from './uncertain-store.ts';
+import { isRestoreDurable, isStoreUncertain, noteStore } from './uncertain-store.ts';
 
 /** A store, and the log as it was before the store was asked. */
 export interface FoundStore {
@@ -212,21 +207,6 @@ function storeWithoutLog({ id: partitionId }: Partition): KommanderError {
     `the log of partition ${partitionId} is empty, but the store of its state machine is not. If the data directory was emptied, delete that store too and restart the node`,
     { code: 'APPLY_FAILED', details: { partitionId } },
   );
-}
-
-/**
- * Called at the start, before any store is asked. A damaged store stops its replica at once unless
- * another voter is known, and a founder's log may name its first one after the base. A node that is
- * the only member reads nothing.
- */
-export async function noteLaterVoters(replicas: Replicas): Promise<void> {
-  if (replicas.cluster.roster.members.length <= 1) return;
-  for (const partition of replicas.partitions.values()) {
-    if (!hasServiceStore(partition) || hasOtherVoter(partition)) continue;
-    // A log that cannot be read fails its replay too, which reports it.
-    const index = await findOtherVoter(replicas, partition).catch(() => undefined);
-    partition.snapshots.otherVoterIndex = index ?? 0;
-  }
 }
 
 /**

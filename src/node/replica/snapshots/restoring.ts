@@ -214,6 +214,21 @@ export async function restoreBase(
   reviewVersion(replicas, partition);
 }
 
+/**
+ * Called at the start, before any store is asked. A damaged store stops its replica at once unless
+ * another voter is known, and a founder's log may name its first one after the base. A node that is
+ * the only member reads nothing.
+ */
+export async function noteLaterVoters(replicas: Replicas): Promise<void> {
+  if (replicas.cluster.roster.members.length <= 1) return;
+  for (const partition of replicas.partitions.values()) {
+    if (!hasServiceStore(partition) || hasOtherVoter(partition)) continue;
+    // A log that cannot be read fails its replay too, which reports it.
+    const index = await findOtherVoter(replicas, partition).catch(() => undefined);
+    partition.snapshots.otherVoterIndex = index ?? 0;
+  }
+}
+
 /** Marks the store as unusable, so that a peer's state replaces it. @throws APPLY_FAILED */
 async function awaitRebuild(
   replicas: Replicas,

@@ -1,6 +1,6 @@
-// Watches every replica of the model of subscriptions, and adds up the events that each consumer has
-// not acknowledged. Only if they exceed the journal may it lose one, or have a command refused. It
-// also counts the records that each entry reads.
+// Watches every replica of the model of subscriptions, and adds up the events that each consumer
+// has not acknowledged. Only if they exceed the journal may it lose one, or have a command refused.
+// It also counts the records that each entry reads.
 
 import type { CommittedEntry, StateMachine } from '../../../../src/ports/state-machine.ts';
 import { Failure } from '../../../../src/services/commands/outcome.ts';
@@ -89,10 +89,9 @@ export class Retention {
     machine.apply = (entries) => {
       if (entries.some(isConsumerStep)) watched.inherited.clear();
       const before = this.#look(watched);
-      let outcome: ReturnType<typeof apply>;
-      const walks = walksOf(store, () => {
-        outcome = apply(entries);
-      });
+      const outcomes: ReturnType<typeof apply>[] = [];
+      const walks = walksOf(store, () => outcomes.push(apply(entries)));
+      const [outcome] = outcomes;
       const judge = (results: readonly unknown[] | void) => {
         const addedCount = store.header.marks.lastPosition - before.lastPosition;
         this.#judgeLosses(watched, before, addedCount * eventBytesMax, results ?? []);
