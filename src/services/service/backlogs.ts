@@ -5,7 +5,7 @@
 // hashes.
 
 import { isBlocking, journalBoundsOf } from './journal.ts';
-import { readerOf } from './journal-readers.ts';
+import { asReader } from './journal-readers.ts';
 import { type Consumer, consumerIn, isJournalUpgraded } from './journal-watermarks.ts';
 import { failedName } from './message-formats.ts';
 import type { ServiceStore } from './store.ts';
@@ -52,7 +52,7 @@ function lagOf(
 ): Omit<Backlog, 'name' | 'failedCount'> {
   const { header, journal } = store;
   const { lastPosition } = header.marks;
-  const { lowest, isOvertaken } = readerOf(header.marks, consumer, 'event');
+  const { lowest, isOvertaken } = asReader(header.marks, consumer, 'event');
   if (isOvertaken) return { ...noLag, fullness: 1, isOvertaken };
   const position = Math.min(lowest, lastPosition);
   const [pending] = journal.recordsAfter(position, 'event');

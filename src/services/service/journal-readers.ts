@@ -20,7 +20,7 @@ export interface Reader {
   readonly highest: number;
 }
 
-export function readerOf(marks: Marks, consumer: Consumer, kind: ReadKind): Reader {
+export function asReader(marks: Marks, consumer: Consumer, kind: ReadKind): Reader {
   const positions = uniformSpans(0);
   let [lowest, highest, isOvertaken] = [Number.POSITIVE_INFINITY, 0, false];
   const cursor = { positions: consumer.positions, refusals: kind === 'refusal' };

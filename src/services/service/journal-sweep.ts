@@ -11,7 +11,7 @@ import { assert, must } from '../../base/assert.ts';
 import { allHashes, overlay, uniformSpans } from '../../base/hash-spans.ts';
 import { hashOfKey } from '../../cluster/hash-ranges.ts';
 import type { JournalBounds } from '../definition.ts';
-import { needs, type Reader, readerOf } from './journal-readers.ts';
+import { asReader, needs, type Reader } from './journal-readers.ts';
 import { recordBytes } from './journal-tally.ts';
 import {
   forgetGaps,
@@ -74,7 +74,7 @@ export function sweepJournal(swept: Swept, cause: TrimCause): void {
   const { sweep, excess } = trimming;
   const { marks } = store.header;
   const limit = backlogLimitOf(trimming, bounds.bytesMax);
-  const readers = marks.consumers.map((consumer) => readerOf(marks, consumer, kind));
+  const readers = marks.consumers.map((consumer) => asReader(marks, consumer, kind));
   const exceeds = ({ name, isGuarded }: Reader): boolean =>
     !isGuarded && excess.some((it) => it.name === name && it.bytes > limit);
   const dismissed = new Set(readers.filter(exceeds));

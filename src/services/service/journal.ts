@@ -16,7 +16,7 @@ import { createHash } from 'node:crypto';
 import { assert } from '../../base/assert.ts';
 import { allHashes, update } from '../../base/hash-spans.ts';
 import type { CommandEntry, JournalBounds } from '../definition.ts';
-import { readerOf } from './journal-readers.ts';
+import { asReader } from './journal-readers.ts';
 import { backlogLimitOf, sweepJournal, sweepLimits, type TrimCause } from './journal-sweep.ts';
 import { recordBytes } from './journal-tally.ts';
 import {
@@ -121,13 +121,13 @@ export function journalBoundsOf({
 
 /** Some consumer has yet to read the events above this position. */
 function heldPosition(marks: Marks): number {
-  return Math.min(...marks.consumers.map((it) => readerOf(marks, it, 'event').lowest));
+  return Math.min(...marks.consumers.map((it) => asReader(marks, it, 'event').lowest));
 }
 
 /** For the sake of this consumer, no record of the kind above this position is dropped. */
 function guardedPosition(marks: Marks, consumer: Consumer, kind: ReadKind | undefined): number {
   if (kind === undefined || !consumer.guarded?.includes(kind)) return Number.POSITIVE_INFINITY;
-  return readerOf(marks, consumer, kind).lowest;
+  return asReader(marks, consumer, kind).lowest;
 }
 
 /** Whether the records that a consumer guards fill the journal. */
@@ -140,7 +140,7 @@ export function isBlocking(store: ServiceStore, version: Version, consumer: Cons
     if (journal.tally.bytes[kind] <= limit) continue;
     if (trimming?.excess.some(({ name, bytes }) => name === consumer.name && bytes > limit))
       return true;
-    const { lowest, highest } = readerOf(header.marks, consumer, kind);
+    const { lowest, highest } = asReader(header.marks, consumer, kind);
     const [oldest] = journal.recordsAfter(0, kind);
     if (oldest && oldest.position > (trimming ? highest : lowest)) return true;
   }

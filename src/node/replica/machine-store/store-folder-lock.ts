@@ -7,12 +7,12 @@ import { mkdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { isKommanderError } from '../../../base/errors.ts';
 import { parentOfCreated, removePath, syncDirectory } from '../../../ports/file-system.ts';
-import type { StoreHome } from '../../../services/instance.ts';
 import {
   lockStore,
   lockStoreForReading,
   type StoreLock,
 } from '../../../wal/directory/store-lock.ts';
+import type { NodeSettings } from '../../shared/index.ts';
 
 /** Not `LOCK`, because `stateDirectory` may be the directory of the log. */
 const lockName = 'stores.lock';
@@ -23,7 +23,10 @@ const lockName = 'stores.lock';
  * @returns the function to call, once, when the folder is no longer in use
  * @throws WAL_LOCKED another node uses the directory
  */
-export async function lockStoreFolder(home: StoreHome, path: string): Promise<() => void> {
+export async function lockStoreFolder(
+  home: NodeSettings['storeHome'],
+  path: string,
+): Promise<() => void> {
   home.folderLock ??= { taking: lockDirectory(dirname(path)), userCount: 0 };
   const shared = home.folderLock;
   shared.userCount += 1;

@@ -6,7 +6,7 @@ import type { CommittedEntry, StateMachine } from '../../../../src/ports/state-m
 import { Failure } from '../../../../src/services/commands/outcome.ts';
 import { consumerCall } from '../../../../src/services/service/consumers.ts';
 import { callType, decodeCall } from '../../../../src/services/service/formats.ts';
-import { readerOf } from '../../../../src/services/service/journal-readers.ts';
+import { asReader } from '../../../../src/services/service/journal-readers.ts';
 import { sweepLimits } from '../../../../src/services/service/journal-sweep.ts';
 import type { ServiceStore } from '../../../../src/services/service/store.ts';
 import {
@@ -133,7 +133,7 @@ export class Retention {
       const { name } = consumer;
       // Before its first sweep, a journal has the rules of earlier releases, and `rooms` is empty.
       if (addedBytes > (before.rooms.get(name) ?? before.journalRoom)) exceeding.add(name);
-      if (this.isOvertaken(name) || !readerOf(marks, consumer, 'event').isOvertaken) continue;
+      if (this.isOvertaken(name) || !asReader(marks, consumer, 'event').isOvertaken) continue;
       const rule = 'A consumer loses an event only if its unhandled events exceed the journal';
       this.#run.check(mayLose(name), rule, () => `${name} has lost one; ${rooms()}`);
       this.#overtaken.add(name);
