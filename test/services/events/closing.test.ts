@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { sleep } from '../../../src/base/sleep.ts';
-import { handOverMsMax } from '../../../src/node/api/services/events/closing.ts';
+import { handOverLimits } from '../../../src/node/api/services/events/closing.ts';
 import { follow } from '../../support/counters.ts';
 import { electionMs } from '../../support/node-cluster.ts';
 import { outbox } from '../../support/outbox.ts';
@@ -11,6 +11,7 @@ import { outbox } from '../../support/outbox.ts';
 type Cluster = Awaited<ReturnType<typeof outbox>>;
 
 const leaseMs = 30_000;
+const handOverMsMax = handOverLimits.handlersMs;
 
 /** Node `b` handles `a1`, and `a2` waits behind it. Node `c` would go on. */
 async function busyCluster(handle: (cluster: Cluster) => unknown) {
@@ -80,4 +81,12 @@ test('a subscription with a consumer is handed over too, and ends with NODE_CLOS
   await cluster.run(electionMs);
   const texts = [first, second].map(({ items }) => items.map(({ event }) => event.data));
   assert.deepEqual([texts, first.error?.code], [[['a1'], ['a2']], 'NODE_CLOSED']);
+});
+
+test('an iterator that is left at an item delays the closing only briefly (slow)', async () => {
+  await using cluster = await outbox({ nodes: 3, journal: { keptBytes: 1_024 } });
+  await cluster.makeLeader('a');
+  await cluster.send('say', ['a1']);
+  await cluster.drive(cluster.node('b').subscribe(cluster.machine, { consumer: 'mails' }).next());
+  assert.ok((await closingMs(cluster)) < handOverLimits.loopMs + 1_000);
 });

@@ -151,4 +151,10 @@ test('subscriptions that catch up take turns, and each reads past other keys in 
   assert.equal(Math.max(...spans), 4_096);
   assert.ok(spans.length <= 3 * readers.length, `${spans.length} pages`);
   assert.ok(Math.max(...pageCounts.values()) <= pagesPerTurnMax, [...pageCounts].join(' '));
+
+  // Once they are up to date, they no longer wait in groups: each asks for the very next turn.
+  pageCounts.clear();
+  await cluster.drive(Promise.all(readers.map((key) => add(key))));
+  await cluster.until(() => followed.every(({ items }) => items.length > 1), 'their next events');
+  assert.deepEqual(new Set(pageCounts.values()), new Set([1]));
 });

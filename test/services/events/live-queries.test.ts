@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { sleep } from '../../../src/base/sleep.ts';
 import { type CommandContext, command, defineMachine, query } from '../../../src/index.ts';
 import { liveLimits } from '../../../src/node/api/services/events/live.ts';
 import { watchTimes } from '../../../src/node/api/services/events/watches.ts';
@@ -305,4 +306,34 @@ test('a lost answer delays a live query, or the state of a subscription, by one 
   assert.equal(subscription.items.length, 0);
   await cluster.until(() => subscription.items.length > 0, 'the state', 15_000);
   assert.deepEqual([live.items, subscription.items[0]?.state?.answer], [[0, 1], 1]);
+});
+
+test('a query that takes longer than a usual call, and reports nothing, is answered by its first run (slow)', async () => {
+  const machine = countsOf();
+  const proposalTimeoutMs = 1_000;
+  let wait = (): Promise<unknown> => Promise.resolve();
+  const slow = () => {
+    const replica = machine();
+    const query = replica.query?.bind(replica);
+    return Object.assign(replica, {
+      async query(request: Uint8Array) {
+        const runCount = machine.runs.count;
+        const answer = await query?.(request);
+        if (machine.runs.count > runCount) await wait();
+        return answer;
+      },
+    });
+  };
+  const settings = { stateMachine: slow, proposalTimeoutMs };
+  await using cluster = await opened({ nodes: 4, settings }, machine);
+  wait = () => sleep(cluster.time, 3 * proposalTimeoutMs);
+  const removal = [{ kind: 'remove', nodeId: 'd' }] as const;
+  await cluster.drive(cluster.node('a').changeMembership(1, removal));
+  const live = follow(cluster.on('d').one.live('key'));
+  await cluster.until(() => live.items.length > 0, 'the answer', 4 * proposalTimeoutMs);
+  assert.equal(machine.runs.count, 2);
+  // Now it is known to be slow.
+  await cluster.add('key');
+  await cluster.until(() => live.items.length > 1, 'the next one', 8 * proposalTimeoutMs);
+  assert.equal(machine.runs.count, 3);
 });

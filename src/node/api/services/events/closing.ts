@@ -12,8 +12,16 @@ import type { Attachment } from '../../../shared/index.ts';
 import { isCutOff } from '../../../shared/index.ts';
 import type { Owner } from '../calls/typed-handles.ts';
 
-/** How long a node that closes waits for all handlers; as long as for requests to its HTTP port. */
-export const handOverMsMax = 5_000;
+/** How long a node that closes waits for its consumers. */
+export const handOverLimits = {
+  /** For the handlers of `consume`; as long as for requests to its HTTP port. */
+  handlersMs: 5_000,
+  /**
+   * For the body of a loop over `subscribe`. A busy body cannot be told from one that is closing
+   * the node, or from an iterator that was abandoned, so those wait in vain.
+   */
+  loopMs: 2_000,
+} as const;
 
 /** One call of `consume`, or of `subscribe` with the option `consumer`. */
 export interface ConsumerRun {
@@ -31,27 +39,31 @@ export interface ConsumerRun {
 }
 
 interface Runs extends Attachment {
-  /** What aborts each run, and the promise of its last write. */
-  readonly all: Map<AbortController, Promise<void>>;
+  /** What aborts each run, and how to wait for its last write. */
+  readonly all: Map<AbortController, () => Promise<unknown>>;
   readonly closed: Promise<void>;
 }
 
 /**
  * The run whose handler has made the present call. Before Node.js 24, such a storage slows down
- * every promise of the process, so there a handler that closes its node waits for `handOverMsMax`.
+ * every promise of the process, so there a handler that closes its node waits for itself, in vain.
  */
 const handlingRun =
   Number.parseInt(process.versions.node, 10) >= 24
     ? new AsyncLocalStorage<{ run: AbortController | undefined }>()
     : undefined;
 
-export function beginRun(owner: Owner, callerSignal: AbortSignal | undefined): ConsumerRun {
+export function beginRun(
+  owner: Owner,
+  callerSignal: AbortSignal | undefined,
+  waitMsMax: number,
+): ConsumerRun {
   const runs = partOf(owner, newRuns);
   const ending = new AbortController();
   const lastWrite = Promise.withResolvers<void>();
   // On Node.js 22, `AbortSignal.any` would leave something on the caller's signal.
   const release = onAbort(callerSignal, () => ending.abort(callerSignal?.reason));
-  runs.all.set(ending, lastWrite.promise);
+  runs.all.set(ending, () => waitAtMost(owner.timing.clock, waitMsMax, lastWrite.promise));
   owner.lifecycle.attach(runs);
   return {
     signal: ending.signal,
@@ -86,14 +98,10 @@ function newRuns({ node, timing: { clock } }: Owner): Runs {
     closed: closed.promise,
     async beforeClose() {
       const caller = handlingRun?.getStore()?.run;
-      const lastWrites = [...all].flatMap(([run, lastWrite]) => (run === caller ? [] : lastWrite));
+      const waits = [...all].flatMap(([run, wait]) => (run === caller ? [] : wait));
       for (const run of all.keys()) run.abort();
       if (cannotWrite()) return;
-      await waitUnless(
-        clock,
-        waitAtMost(clock, handOverMsMax, Promise.all(lastWrites)),
-        cannotWrite,
-      );
+      await waitUnless(clock, Promise.all(waits.map((wait) => wait())), cannotWrite);
     },
     afterClose: () => closed.resolve(),
   };

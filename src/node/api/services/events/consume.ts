@@ -15,7 +15,7 @@ import { instanceOf } from '../../../../services/machine.ts';
 import type { MachineRange } from '../calls/machine-keys.ts';
 import type { ServiceAccess } from '../calls/service-access.ts';
 import { runAssignment } from './assignment.ts';
-import { beginRun } from './closing.ts';
+import { beginRun, handOverLimits } from './closing.ts';
 import { type Assignment, type HandlerPool, wake } from './handler-pool.ts';
 import { Journals } from './journals.ts';
 import type { ConsumeSettings } from './subscribe-options.ts';
@@ -36,7 +36,7 @@ export interface ConsumerContext extends ConsumeSettings {
 /** As `EventMethods.consume`. */
 export async function consume(work: ConsumerContext): Promise<void> {
   const { access, subscription, handler } = work;
-  const run = beginRun(access.owner, subscription.limits.signal);
+  const run = beginRun(access.owner, subscription.limits.signal, handOverLimits.handlersMs);
   try {
     await runUntilAborted({
       ...work,

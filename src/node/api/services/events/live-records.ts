@@ -18,7 +18,7 @@ import type { WaitOptions } from '../../../shared/index.ts';
 import { nodeClosed, waited } from '../../../shared/index.ts';
 import type { MachineRange } from '../calls/machine-keys.ts';
 import type { ServiceAccess } from '../calls/service-access.ts';
-import { beginRun } from './closing.ts';
+import { beginRun, handOverLimits } from './closing.ts';
 import { type Cursor, formatCursor, parseCursor } from './cursor.ts';
 import { type Step, type Steps, type SubscriptionPosition, sharedItems } from './shared-reads.ts';
 import type { SubscriptionSettings } from './subscribe-options.ts';
@@ -35,7 +35,7 @@ import {
 } from './subscription.ts';
 import { type Watch, type Watching, watchFor } from './watches.ts';
 
-/** The pages that a service reads in one turn of the event loop, for example after a failover. */
+/** The pages that a service reads in one turn of the event loop for subscribers that catch up. */
 export const pagesPerTurnMax = 16;
 
 /** As `EventMethods.subscribe`. */
@@ -45,7 +45,7 @@ export async function* itemsOf(
   runner: string,
 ): AsyncGenerator<object, void> {
   if (settings.consumer === undefined) return yield* readItems(access, settings, runner);
-  const run = beginRun(access.owner, settings.limits.signal);
+  const run = beginRun(access.owner, settings.limits.signal, handOverLimits.loopMs);
   try {
     const limits = { ...settings.limits, signal: run.signal };
     yield* readItems(access, { ...settings, limits }, runner);
@@ -116,11 +116,12 @@ async function nextRange({ access, alarms, limits }: Subscription): Promise<Mach
 }
 
 /**
- * Like `nextRange`, this yields to the event loop. There may be thousands of subscriptions without
- * a name, so they take turns. Consumers and holds are few, and do not wait behind them.
+ * Like `nextRange`, this yields to the event loop. Thousands of subscriptions without a name may
+ * have to catch up at once, so they take turns. One that is up to date reads little, and must keep
+ * up with the commands, so it does not wait behind them. Nor do consumers and holds, which are few.
  */
-function turnForPage(access: ServiceAccess): Promise<void> {
-  return partOf(access, newPace)();
+function turnForPage(access: ServiceAccess, isUpToDate: boolean): Promise<void> {
+  return isUpToDate ? nextTurn(access.owner.timing.clock) : partOf(access, newPace)();
 }
 
 function newPace({ owner }: ServiceAccess): () => Promise<void> {
@@ -152,10 +153,10 @@ function consumePage(subscription: Subscription, page: ReadPage): Step {
 async function* pagesOfAllKeys(subscription: Subscription): AsyncGenerator<Step, never> {
   const { access, alarms, limits } = subscription;
   try {
-    for (;;) {
+    for (let page: ReadPage | undefined; ; ) {
       const range = await alarms.next(limits.signal);
-      await turnForPage(access);
-      const page = await readPage(subscription, range, 'records');
+      await turnForPage(access, page?.isLast === true);
+      page = await readPage(subscription, range, 'records');
       // At the journal's end, read again after the partition's next entry; otherwise at once.
       if (page?.isLast) alarms.markDueAfter(range, page.index);
       else alarms.markDue(range);
@@ -213,10 +214,12 @@ async function* pagesOfOneKey(
   };
   try {
     for (let previousWatch: typeof endedWatch; ; previousWatch = endedWatch) {
+      const earlierWatch = watching?.watches[0];
       await journals.withRetries(restartWatch);
       journals.noteIndex(currentWatch().range.partitionId, currentWatch().index);
       for (let page: ReadPage | undefined; !page?.isLast; ) {
-        await turnForPage(access);
+        // A watch that has gone on has missed nothing.
+        await turnForPage(access, page === undefined && currentWatch() === earlierWatch);
         const range = must(access.keys.ranges()[0], 'a key has an owner');
         const isSameRange =
           previousWatch?.range.partitionId === range.partitionId &&

@@ -105,7 +105,7 @@ interface SharedQuery extends CheckedQuery {
   /** The `changeCount` when the read of `answer` began. Invariant: at most `changeCount`. */
   readCount: number;
   answer: SharedAnswer | undefined;
-  /** Whether its last read took so long that a short first attempt would be wasted. */
+  /** Whether its last read took so long that silence is no reason to ask again. */
   isSlow: boolean;
   /** Defined while the query runs. Aborted when the last reader leaves, to end a slow read. */
   readController: AbortController | undefined;
