@@ -50,6 +50,7 @@ import {
   type Marks,
   ownedRanges,
   type ReadKind,
+  readKinds,
 } from './journal-watermarks.ts';
 import { failedName } from './message-formats.ts';
 import { isJournalCursor, type JournalCursor, type Loss, resumePositionsOf } from './pages.ts';
@@ -114,6 +115,7 @@ export function applyConsumerStep(context: EntryContext, step: unknown): Failure
   // message: those are stored under the pseudo-consumer `failedName`.
   const canRetry = consumer?.isHold === false || step.name === failedName;
   if (step.kind === 'open') return openConsumer(marks, step);
+  const needsBefore = needsOf(marks, step.name);
   if (step.kind === 'remove') {
     marks.consumers = marks.consumers.filter((each) => each !== consumer);
     forgetUnhandled(marks, step.name);
@@ -123,8 +125,19 @@ export function applyConsumerStep(context: EntryContext, step: unknown): Failure
     return cursorGone('removed', step.name);
   else if (step.kind !== 'configure') applyRunnerStep(context, consumer, step);
   else if (step.guarded !== undefined) consumer.guarded = [...new Set(step.guarded)];
-  trimJournal(store, version, 'consumer');
+  const hasChanged = needsOf(marks, step.name) !== needsBefore;
+  trimJournal(store, version, hasChanged ? 'consumer' : 'other');
   return undefined;
+}
+
+/** What a sweep's counts for a consumer depend on. A renewed claim or a failed attempt keeps it. */
+function needsOf(marks: Marks, name: string): string | undefined {
+  const consumer = marks.sweeps && consumerIn(marks, name);
+  const isCounted = readKinds.some((kind) => {
+    const trimming = marks.sweeps?.[kind];
+    return trimming !== undefined && (trimming.sweep !== null || trimming.excess.length > 0);
+  });
+  return consumer && isCounted ? JSON.stringify([consumer.positions, consumer.guarded]) : undefined;
 }
 
 /**

@@ -34,10 +34,10 @@ export const sweepLimits = {
 } as const;
 
 /**
- * Why the journal is asked to trim: a record is about to be appended, a consumer has changed, or
- * the leader has appended an entry to continue a sweep.
+ * Why the journal is asked to trim: what a consumer needs has changed, the leader has appended an
+ * entry to continue a sweep, or something else has happened, such as an append.
  */
-export type TrimCause = 'append' | 'consumer' | 'leader';
+export type TrimCause = 'consumer' | 'leader' | 'other';
 
 /** The records of one kind in one journal. */
 interface Swept {

@@ -48,7 +48,7 @@ export function addRecord(
   // The first record gives the journal its id, by which a cursor from another cluster is detected.
   if (marks.origins.some(({ value }) => value === 0))
     update(marks.origins, allHashes, (origin) => origin || originOf(entry));
-  trimJournal(store, version, 'append');
+  trimJournal(store, version, 'other');
   const position = nextPosition(marks, entry.index);
   const record = { position, key, timeMs, kind, name, data };
   store.journal.append(again === undefined ? record : { ...record, again });

@@ -3,7 +3,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { sweepLimits } from '../../../src/services/service/journal-sweep.ts';
 import { follow } from '../../support/counters.ts';
+import { lowerLimits } from '../../support/lower-limits.ts';
 import { outbox, stores, texts } from '../../support/outbox.ts';
 
 type Cluster = Awaited<ReturnType<typeof outbox>>;
@@ -113,6 +115,21 @@ for (const store of stores) {
     assert.equal(await whileAbsent(() => trickle(cluster, backlog)), 'CURSOR_GONE');
   });
 }
+
+test('while commands are refused, further attempts cause no sweep (slow)', async (t) => {
+  lowerLimits(t, sweepLimits, { stepBytes: 500 });
+  await using cluster = await outbox();
+  await failingConsumer(cluster, { whenFull: 'refuse', backoffMs: 10_000, leaseMs: 3_000 });
+  await trickle(
+    cluster,
+    texts(200, (at) => (at % 2 === 0 ? 'a' : otherKeys(at))),
+  );
+  await cluster.run(1_000);
+  const index = cluster.lastIndex();
+  await cluster.run(12_000);
+  // The claim is renewed about once a second.
+  assert.ok(cluster.lastIndex() - index < 20, `${cluster.lastIndex() - index} entries`);
+});
 
 test('the retry of a dead letter is no event that a projection could miss (slow)', async () => {
   await using cluster = await outbox();
