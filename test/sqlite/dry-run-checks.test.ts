@@ -290,6 +290,7 @@ for (const way of ways) {
     const rebuilding = `CREATE TABLE few (url TEXT); INSERT INTO few SELECT * FROM pages LIMIT 99;
       DROP TABLE pages; ALTER TABLE few RENAME TO pages`;
     for (const change of [{ schema: '', migrate: 'DROP TABLE pages' }, { migrate: rebuilding }]) {
+      setFree(t, undefined);
       await using replica = await filled(change, way);
       setFree(t, 1);
       await dryRun(replica);
@@ -316,6 +317,27 @@ test('the growth of the partitions of a node adds up, until they have switched',
   await assert.rejects(async () => await second.machine.tryVersion(2), lacksSpace);
   await first.switchTo(2);
   await second.machine.tryVersion(2);
+});
+
+test('the logs that the partitions of a node keep add up, although each would fit', async (t) => {
+  const change = { migrate: "UPDATE pages SET url = replace(url, '0', '1')" };
+  await using replicas = new AsyncDisposableStack();
+  const all: SqliteReplica[] = [];
+  for (let count = 0; count < 3; count++) all.push(replicas.use(await filled(change)));
+  const instances = all.map(({ machine }) => instanceOf(machine) ?? assert.fail());
+  const home = instances[0]?.home ?? assert.fail();
+  for (const [at, instance] of instances.entries()) {
+    Object.assign(instance, { home, partitionId: at + 1 });
+    home.stores.add(instance.store ?? assert.fail());
+  }
+  const tryAll = async (): Promise<void> => {
+    for (const { machine } of all) await machine.tryVersion(2);
+  };
+  // Each takes 12 MiB, of which 8 stay, and the log store keeps 8 free.
+  setFree(t, 32);
+  await assert.rejects(tryAll(), lacksSpace);
+  setFree(t, 40);
+  await tryAll();
 });
 
 test('the copy of a dry run has no rollback journal', async (t) => {

@@ -128,7 +128,9 @@ export class Migrator {
     this.#forgetNeed();
     const isEmpty = this.#kindsOf(span).every((kind) => kind === 'none');
     const keys = isPartial(range) ? new KeyCheck(database, span, range) : undefined;
-    const space = database.files.isKept ? new SpaceCheck(database, this.#passedNeeds()) : undefined;
+    const space = database.files.isKept
+      ? new SpaceCheck(database, this.#passedNeeds(), this.#instance.home?.stores.size ?? 1)
+      : undefined;
     const checks = { versions: this.#versions, span, keys, space };
     const dryRun = new AbortController();
     this.#dryRun = dryRun;

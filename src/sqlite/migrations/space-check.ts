@@ -3,8 +3,8 @@
 //
 // The switch writes each page that it changes to SQLite's write-ahead log, and a checkpoint then
 // copies it into the database, which grows. SQLite tells the growth, but not how many pages have
-// changed. That is at least the new pages, and at most all. Only if the verdict lies between the
-// two are the pages counted, by making SQLite write them to the log.
+// changed. That is at least the new pages, and at most all. Only if the verdict may lie between
+// the two are the pages counted, by making SQLite write them to the log.
 
 import { statSync } from 'node:fs';
 import { assert } from '../../base/assert.ts';
@@ -51,13 +51,18 @@ export class SpaceCheck {
   need: Need | undefined;
   readonly #database: OpenDatabase;
   readonly #passedNeeds: PassedNeeds;
+  readonly #storeCount: number;
   #start:
     | { readonly freeBytes: number; readonly logBytes: number; readonly live: Pages }
     | undefined;
   #before: Pages | undefined;
 
-  /** @param passedNeeds those of the node's other partitions */
-  constructor(database: OpenDatabase, passedNeeds: PassedNeeds) {
+  /**
+   * @param passedNeeds those of the node's other partitions
+   * @param storeCount the databases of the node, all of which may have to switch
+   */
+  constructor(database: OpenDatabase, passedNeeds: PassedNeeds, storeCount: number) {
+    this.#storeCount = storeCount;
     this.#database = database;
     this.#passedNeeds = passedNeeds;
   }
@@ -106,7 +111,13 @@ export class SpaceCheck {
       totalOf(need) > freeBytes ? shortageText(totalOf(need), freeBytes) : undefined;
     yield { sql: 'SELECT 1', subject, problemOf };
     const mostBytes = frameBytesOf(pageBytes) * (live.count + growthBytes / pageBytes);
-    if (totalOf(needFor(mostBytes)) > freeBytes) {
+    const most = needFor(mostBytes);
+    // Each partition keeps its grown log. Unless its pages are counted, it is held to the most that
+    // this can be, so it goes uncounted only if all partitions could take as much.
+    const sharesBytes =
+      addedBytes >= 0 ? (this.#storeCount - 1) * (most.keptBytes - growthBytes) : 0;
+    if (totalOf(most) + sharesBytes <= freeBytes) need = { ...need, keptBytes: most.keptBytes };
+    else {
       if (isCopy) return;
       yield { sql: 'PRAGMA cache_size = 1', subject, problemOf };
       const cachedCountMax = Math.min(after.count, (1_024 * remoteLimits.cacheKib) / pageBytes);
