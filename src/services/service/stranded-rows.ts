@@ -2,6 +2,9 @@
 // and a merge would delete it. This file counts such rows, in SQLite and in a keyed state alike,
 // and decides whether a migration has stranded any. Nothing here changes the outcome of an entry,
 // so that earlier logs replay as they ran.
+//
+// The entries of an initial state in memory do not count. Every partition begins with a copy of
+// them, so the owner of their key has them too. In SQLite, a table with keys begins empty.
 
 import { assert } from '../../base/assert.ts';
 import { type KeyRange, type StrandedRows, strandedText } from '../../ports/state-machine.ts';
@@ -20,15 +23,21 @@ export function isPartial(range: KeyRange | undefined): range is KeyRange {
   return range !== undefined && range.endHash - range.fromHash < 2 ** 32;
 }
 
+/** Lists the rows of a service's initial state. It is called only if some row is out of range. */
+export type InitialRows = () => Iterable<readonly [table: string, key: string]>;
+
 /** The stranded rows among those that it is given. */
 export class StrandedTally {
   readonly #range: KeyRange;
+  readonly #initialRows: InitialRows;
   readonly #countsByTable = new Map<string, number>();
   #countsByKey: Uint32Array | undefined;
+  #initialKeys: Set<string> | undefined;
 
-  constructor(range: KeyRange) {
+  constructor(range: KeyRange, initialRows: InitialRows = () => []) {
     assert(isPartial(range), 'a partition with all keys needs no tally');
     this.#range = range;
+    this.#initialRows = initialRows;
   }
 
   /** Only those that have stranded rows. */
@@ -38,6 +47,8 @@ export class StrandedTally {
 
   add(table: string, key: string): void {
     if (this.#range.has(key)) return;
+    this.#initialKeys ??= new Set(Array.from(this.#initialRows(), (row) => JSON.stringify(row)));
+    if (this.#initialKeys.size > 0 && this.#initialKeys.has(JSON.stringify([table, key]))) return;
     this.#countsByTable.set(table, (this.#countsByTable.get(table) ?? 0) + 1);
     this.#countsByKey ??= new Uint32Array(counterCount);
     hash.reset().addPrimitive(key);
@@ -69,8 +80,11 @@ export class StrandedTally {
  */
 export function reportDeleted(
   { observe, partitionId }: Pick<Instance<object>, 'observe' | 'partitionId'>,
-  count: number,
+  deletedCount: number,
+  initialRows: InitialRows = () => [],
 ): void {
+  // Of the two copies of each initial row, one is left.
+  const count = deletedCount > 0 ? deletedCount - [...initialRows()].length : 0;
   if (count <= 0) return;
   const advice =
     'The merge has deleted rows that lay in a partition which did not own their keys. A backup from before the merge has them.';

@@ -175,6 +175,23 @@ for (const [where, keeping] of Object.entries(keepings)) {
 
 const inMemory = keepings['in memory'] as Keeping;
 
+test('an entry of the initial state is not stranded, also if a migration adds it (slow)', async () => {
+  const first = versionAfter(inMemory);
+  await using cluster = await filled(first, 4);
+  const migrate = ({ accounts }: Maps): void => void accounts.set('bank', '');
+  await deploy(cluster, versionAfter(inMemory, first, { migrate }));
+  assert.match(await findingsOf(cluster), /would leave 1 row/);
+  const initial = (): Maps => ({ accounts: new Map([['bank', '']]), emails: new Map() });
+  const seeded = versionAfter(inMemory, first, { initial, migrate });
+  await deploy(cluster, seeded);
+  assert.deepEqual(versionsIn(cluster), [2, 2, 2, 2]);
+  assert.equal(await findingsOf(cluster, 'rows-stranded'), '[]');
+  const node = cluster.node('a');
+  for (const id of [2, 3, 4]) await cluster.drive(node.mergePartitions(1, id));
+  assert.equal(await cluster.drive(node.service(seeded).count('accounts')), ids.length + 1);
+  assert.ok(!cluster.seat('a').observed.some(({ name }) => name === 'stranded-rows-deleted'));
+});
+
 test('a state in memory that becomes keyed is checked without a migration (slow)', async () => {
   const put = ({ accounts }: Maps, _key: string, email: string): void =>
     void accounts.set(email, '');
