@@ -7,7 +7,7 @@ import { limitsIn } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { RoutedRead } from './requests.ts';
 
-/** When the further requests are sent, in usual call timeouts. Each runs a slow query again. */
+/** When the further requests are sent, in multiples of the time until an answer is overdue. */
 const repetitionTimes = [1, 4] as const;
 
 /** @throws what the first request throws, unless another has been answered before */
@@ -21,9 +21,10 @@ export async function askUntilAnswered<Answer>(
   const release = onAbort(read.signal, () => ending.abort(read.signal?.reason));
   const { promise, resolve, reject } = Promise.withResolvers<Answer>();
   const first = { ...read, signal: ending.signal };
+  const overdueMs = proposalTimeoutMs + 2 * Math.ceil(read.work?.expectedMs ?? 0);
   let isRepeated = false;
   const timers = repetitionTimes.map((factor) =>
-    clock.setTimer(factor * proposalTimeoutMs, () => {
+    clock.setTimer(factor * overdueMs, () => {
       isRepeated = true;
       ask({ ...first, deadlineMs: limitsIn(replicas).deadlineMs }).then(resolve, () => {});
     }),

@@ -83,7 +83,7 @@ export class Journals {
     const route = access.keys.routeAt(range.fromHash);
     const call = { ...this.#callOf(query.name, query.input), caller: query.caller };
     // Only `_state` runs a query of the application, which may be slow.
-    const workLimit = query.name === '_state' && { _work: this.queryWork(true) };
+    const workLimit = query.name === '_state' && { _work: this.queryWork(0) };
     const { result, index } = await this.withRetries((limits) =>
       sendEncodedQuery(access, route, call, { ...limits, ...workLimit, consistency }),
     );
@@ -94,9 +94,8 @@ export class Journals {
   }
 
   /** The limit for a query of the application, which may run for as long as all attempts. */
-  queryWork(mayBeQuick: boolean): QueryWork {
-    const { timeoutMs } = this.#limits;
-    return { timeoutMs, mayBeQuick: mayBeQuick && timeoutMs > this.access.owner.timing.attemptMs };
+  queryWork(expectedMs: number): QueryWork {
+    return { timeoutMs: this.#limits.timeoutMs, expectedMs };
   }
 
   /** @throws CURSOR_GONE, TOO_MANY_CONSUMERS, MACHINE_VERSION */

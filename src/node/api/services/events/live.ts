@@ -105,8 +105,8 @@ interface SharedQuery extends CheckedQuery {
   /** The `changeCount` when the read of `answer` began. Invariant: at most `changeCount`. */
   readCount: number;
   answer: SharedAnswer | undefined;
-  /** Whether its last read took so long that silence is no reason to ask again. */
-  isSlow: boolean;
+  /** How long its last read took. */
+  lastReadMs: number;
   /** Defined while the query runs. Aborted when the last reader leaves, to end a slow read. */
   readController: AbortController | undefined;
   watching: Watching | undefined;
@@ -272,7 +272,7 @@ class LiveQueries {
       waitingReaders: new Set<Reader>(),
       changeCount: 0,
       readCount: 0,
-      isSlow: false,
+      lastReadMs: 0,
       answer: undefined,
       readController: undefined,
       watching: undefined,
@@ -344,16 +344,16 @@ class LiveQueries {
       // change during the read. The answer then counts as outdated, so that another read follows.
       const hasWatchFired = shared.watching === undefined;
       const readCount = hasWatchFired ? shared.changeCount - 1 : shared.changeCount;
-      const { clock, attemptMs } = this.#access.owner.timing;
+      const { clock } = this.#access.owner.timing;
       const { readController } = shared;
       const options = {
         ...limits,
-        _work: journals.queryWork(!shared.isSlow),
+        _work: journals.queryWork(shared.lastReadMs),
         ...(readController && { signal: readController.signal }),
       };
       const beganMs = clock.monotonicMs();
       shared.answer = answerOf(await shared.read(options));
-      shared.isSlow = clock.monotonicMs() - beganMs > attemptMs / 2;
+      shared.lastReadMs = clock.monotonicMs() - beganMs;
       shared.readCount = readCount;
     });
   }
