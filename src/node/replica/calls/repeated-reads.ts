@@ -3,14 +3,18 @@
 // request is never given up: further ones are sent beside it, and the first answer counts.
 
 import { onAbort } from '../../../base/on-abort.ts';
+import { timerMsMax } from '../../../base/option-table.ts';
 import { limitsIn } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { RoutedRead } from './requests.ts';
 
-/** When the further requests are sent, in multiples of the time until an answer is overdue. */
-const repetitionTimes = [1, 4] as const;
+/** Each silent request may be running a slow query, so the pause after it grows by this factor. */
+const pauseFactor = 3;
 
-/** @throws what the first request throws, unless another has been answered before */
+/**
+ * It ends with the first request at the latest.
+ * @throws what that throws, unless another has been answered before
+ */
 export async function askUntilAnswered<Answer>(
   replicas: Replicas,
   read: RoutedRead,
@@ -21,19 +25,30 @@ export async function askUntilAnswered<Answer>(
   const release = onAbort(read.signal, () => ending.abort(read.signal?.reason));
   const { promise, resolve, reject } = Promise.withResolvers<Answer>();
   const first = { ...read, signal: ending.signal };
-  const overdueMs = proposalTimeoutMs + 2 * Math.ceil(read.work?.expectedMs ?? 0);
-  let isRepeated = false;
-  const timers = repetitionTimes.map((factor) =>
-    clock.setTimer(factor * overdueMs, () => {
-      isRepeated = true;
-      ask({ ...first, deadlineMs: limitsIn(replicas).deadlineMs }).then(resolve, () => {});
-    }),
+  const overdueMs = Math.min(
+    timerMsMax,
+    proposalTimeoutMs + 2 * Math.ceil(read.work?.expectedMs ?? 0),
   );
+  let [isRepeated, pauseMs] = [false, overdueMs];
+  let timer = clock.setTimer(overdueMs, repeat);
+  function repeatIn(ms: number): void {
+    timer.cancel();
+    if (!ending.signal.aborted) timer = clock.setTimer(Math.min(ms, timerMsMax), repeat);
+  }
+  function repeat(): void {
+    [isRepeated, pauseMs] = [true, pauseFactor * pauseMs];
+    repeatIn(pauseMs);
+    // A request that has failed runs nothing, so the next one need not wait long.
+    ask({ ...first, deadlineMs: limitsIn(replicas).deadlineMs }).then(resolve, () => {
+      pauseMs = overdueMs;
+      repeatIn(overdueMs);
+    });
+  }
   ask(first).then(resolve, reject);
   try {
     return await promise;
   } finally {
-    for (const timer of timers) timer.cancel();
+    timer.cancel();
     release();
     if (isRepeated) ending.abort();
   }

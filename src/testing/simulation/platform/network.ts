@@ -241,9 +241,10 @@ function transportOf(network: Network, nodeId: NodeId, clock: ProcessClock): Tra
           headroomBytes: 0,
         }),
         decoder: new FrameDecoder(),
-        isOpen: true,
+        // A start that waits for a real turn of the event loop goes on after its process has died.
+        isOpen: !clock.isDead,
       };
-      network.ports.set(nodeId, port);
+      if (port.isOpen) network.ports.set(nodeId, port);
       return context.listen;
     },
     setPeer(peerId, endpoint) {
