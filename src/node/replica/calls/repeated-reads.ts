@@ -2,6 +2,7 @@
 // be told from a lost answer, because a query in memory reports nothing while it runs. So the first
 // request is never given up: further ones are sent beside it, and the first answer counts.
 
+import { isKommanderError } from '../../../base/errors.ts';
 import { onAbort } from '../../../base/on-abort.ts';
 import { timerMsMax } from '../../../base/option-table.ts';
 import { limitsIn } from '../../shared/index.ts';
@@ -13,7 +14,7 @@ const pauseFactor = 3;
 
 /**
  * It ends with the first request at the latest.
- * @throws what that throws, unless another has been answered before
+ * @throws what that throws, unless another has been answered or misrouted before
  */
 export async function askUntilAnswered<Answer>(
   replicas: Replicas,
@@ -38,11 +39,15 @@ export async function askUntilAnswered<Answer>(
   function repeat(): void {
     [isRepeated, pauseMs] = [true, pauseFactor * pauseMs];
     repeatIn(pauseMs);
+    ask({ ...first, deadlineMs: limitsIn(replicas).deadlineMs }).then(resolve, onFailure);
+  }
+  function onFailure(error: unknown): void {
+    // The partition may be gone, so the caller must choose one again.
+    if (isKommanderError(error, 'NO_LEADER') || isKommanderError(error, 'PARTITION_MOVED'))
+      return reject(error);
     // A request that has failed runs nothing, so the next one need not wait long.
-    ask({ ...first, deadlineMs: limitsIn(replicas).deadlineMs }).then(resolve, () => {
-      pauseMs = overdueMs;
-      repeatIn(overdueMs);
-    });
+    pauseMs = overdueMs;
+    repeatIn(overdueMs);
   }
   ask(first).then(resolve, reject);
   try {
