@@ -208,3 +208,16 @@ test('a process that stands still takes its input when it goes on', async () => 
   await at.time.run(0);
   assert.equal(at.b.received.length, 1);
 });
+
+test('a dead process that opens its transport late gets no frame of its successor', async () => {
+  const { time, network, a, b } = await pair();
+  const clock = processClock({ time, onActivity: () => {}, wallOffsetMs: 0, rate: 1 });
+  clock.kill();
+  await network.transport('b', clock).open({ listen: '10.0.0.1:98' } as never);
+  network.setLink('a', 'b', 'cut');
+  network.setLink('a', 'b', 'up');
+  await time.run(1_000);
+  a.transport.send('b', Lane.control, { timestamp: 1, items: [] });
+  await time.run(100);
+  assert.equal(b.received.length, 1);
+});
