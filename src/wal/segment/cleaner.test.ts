@@ -216,6 +216,28 @@ test('dead files are freed before the disk refuses a batch (slow)', async () => 
   await log.checkAfterRestart();
 });
 
+test('a sweep takes no room from batches, while it runs or afterwards (slow)', async () => {
+  // The last segment is filled to every degree.
+  for (let entryCount = 0; entryCount < 16; entryCount++) {
+    const log = await withFewDeadFiles();
+    for (let count = 0; count < entryCount; count++) await log.append(1, 1);
+    await log.rest();
+    log.leaveRoom(segmentBytes / 2);
+    const meta = new Map([['key', new Uint8Array(1)]]);
+    const { stepCount } = log.disk;
+    for (let count = 0; count < 6; count++) {
+      await log.append(1, 1);
+      // The sweep gets on, by a different number of steps each time.
+      for (let turn = 0; turn < 4 * count; turn++)
+        await log.wal.write({ writes: [], meta, sync: false });
+    }
+    await log.rest();
+    assert.ok(log.disk.stepCount > stepCount && !log.files.contents().has('0000000001.segment'));
+    await log.append(1, 1);
+    await log.checkAfterRestart();
+  }
+});
+
 test('a batch that is too large for the disk has the dead files freed', async () => {
   const log = await withFewDeadFiles();
   log.leaveRoom(3 * segmentBytes);

@@ -197,7 +197,7 @@ async function freeOldest(open: CleanedStore): Promise<void> {
       await recordFreed(store, victim);
       cleaner.survivors = undefined;
       // Batches need not wait for the removal, which waits for the reads of the file.
-      retiring = retireOldest(store);
+      retiring = retireOldest(store, cleaner.need.sweep === undefined);
     });
   }
   noteProgress(cleaner, deadBytes);

@@ -6,7 +6,7 @@
 // bounded by what callers have changed, and an idle store comes to rest.
 
 import { must } from '../../base/assert.ts';
-import { keptFreeBytesOf, roomBytesMaxOf } from './room.ts';
+import { batchRoomBytesOf, freeBytesMin, keptFreeBytesOf, roomBytesMaxOf } from './room.ts';
 import { nextNumber, type SegmentStore } from './store.ts';
 
 /** While cleaning is due, the cleaner gets through this many bytes for each byte of a batch. */
@@ -39,8 +39,15 @@ export interface CleaningNeed {
   unsweptBytes: number;
   /** A batch or a snapshot has found no space since the cleaner last looked. */
   hasRefused: boolean;
-  /** The running sweep ends before this segment. It then has looked at `bytes` of the unswept. */
-  sweep: { readonly endNumber: number; readonly bytes: number } | undefined;
+  sweep: Sweep | undefined;
+}
+
+interface Sweep {
+  /** It ends before this segment, and then has looked at `bytes` of the unswept. */
+  readonly endNumber: number;
+  readonly bytes: number;
+  /** What is left of the room that batches had when it began. */
+  batchRoomBytes: number;
 }
 
 /** A store that was just opened may copy everything once. */
@@ -57,6 +64,17 @@ export function newCleaningNeed({ totalBytes }: SegmentStore): CleaningNeed {
 export function noteChanged(store: SegmentStore, need: CleaningNeed, bytes: number): void {
   need.allowedBytes = Math.min(need.allowedBytes + copiedPerChanged * bytes, store.totalBytes);
   need.unsweptBytes += bytes;
+}
+
+/**
+ * Charges a batch to the room that batches had before the sweep, whose copies use the space that
+ * was kept for them. @returns what the batch must leave free
+ */
+export function claimBatchRoom(store: SegmentStore, need: CleaningNeed, bytes: number): number {
+  const { sweep } = need;
+  if (sweep === undefined || bytes > sweep.batchRoomBytes) return keptFreeBytesOf(store);
+  sweep.batchRoomBytes -= bytes;
+  return freeBytesMin;
 }
 
 export function noteCopied(need: CleaningNeed, bytes: number): void {
@@ -98,7 +116,11 @@ function reviewSweep(store: SegmentStore, need: CleaningNeed): void {
   if (deadBytesOf(store) < segmentBytes) need.sweep = undefined;
   else if (need.sweep === undefined && need.unsweptBytes >= segmentBytes) {
     if (hasRefused || isNearlyFull(store, earlySegments))
-      need.sweep = { endNumber: nextNumber(store), bytes: need.unsweptBytes };
+      need.sweep = {
+        endNumber: nextNumber(store),
+        bytes: need.unsweptBytes,
+        batchRoomBytes: batchRoomBytesOf(store),
+      };
   }
 }
 
@@ -111,8 +133,7 @@ function deadBytesOf(store: SegmentStore): number {
 
 /** Whether so many more segments would make the disk refuse batches. */
 function isNearlyFull(store: SegmentStore, segmentCount: number): boolean {
-  const freeBytes = store.files.freeBytes?.() ?? Number.POSITIVE_INFINITY;
-  return freeBytes < keptFreeBytesOf(store) + segmentCount * store.segmentBytes;
+  return batchRoomBytesOf(store) < segmentCount * store.segmentBytes;
 }
 
 function hasTooMuchDead(store: SegmentStore, segmentsMax: number): boolean {

@@ -101,6 +101,11 @@ export function keptFreeBytesOf(store: SegmentStore | undefined): number {
   return freeBytesMin + (store === undefined ? 0 : cleaningBytesOf(store));
 }
 
+/** The free space beyond what is kept. Negative if the disk refuses ordinary batches. */
+export function batchRoomBytesOf(store: SegmentStore): number {
+  return (store.files.freeBytes?.() ?? Number.POSITIVE_INFINITY) - keptFreeBytesOf(store);
+}
+
 /** No more than this can be written before a file is freed. */
 export function roomBytesMaxOf(store: SegmentStore): number {
   const { nextSegment, hasSpareFile, segmentBytes, reserveBytes = 0 } = store;
@@ -212,6 +217,8 @@ export function prepareAhead(store: SegmentStore, events: StoreEvents): void {
   const last = must(store.segments.at(-1), 'something was written');
   if (store.endOffset * 3 < last.byteLength || store.nextSegment !== undefined) return;
   if (store.pendingPreallocation !== undefined) return;
+  // A file that is not needed yet must not be the reason why batches are refused.
+  if (!store.hasSpareFile && batchRoomBytesOf(store) < store.segmentBytes) return;
   prepare(store, store.segmentBytes).catch((error: unknown) => {
     if (!isKommanderError(error, 'DISK_FULL')) events.failed(error);
   });
@@ -351,8 +358,11 @@ async function seal(store: SegmentStore, last: Segment): Promise<void> {
   last.summary = undefined;
 }
 
-/** Removes the oldest segment. Nothing in it is needed, and all copies are synced. */
-export function retireOldest(store: SegmentStore): Promise<void> {
+/**
+ * Removes the oldest segment. Nothing in it is needed, and all copies are synced.
+ * @param mayKeepFile its file may become the spare, whose space the disk does not get back
+ */
+export function retireOldest(store: SegmentStore, mayKeepFile: boolean): Promise<void> {
   const [oldest] = store.segments;
   assert(oldest !== undefined && oldest !== store.segments.at(-1), 'the last segment is written');
   assert(oldest.liveBytes === 0, 'what is needed was moved');
@@ -367,7 +377,8 @@ export function retireOldest(store: SegmentStore): Promise<void> {
       });
     }
     await closeFile(store, oldest);
-    const becomesSpare = oldest.byteLength === store.segmentBytes && !store.hasSpareFile;
+    const becomesSpare =
+      mayKeepFile && oldest.byteLength === store.segmentBytes && !store.hasSpareFile;
     if (becomesSpare) await store.files.rename(segmentName(oldest.number), spareName);
     else await store.files.remove(segmentName(oldest.number));
     store.hasSpareFile ||= becomesSpare;
