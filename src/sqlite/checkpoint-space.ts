@@ -8,8 +8,14 @@ import { isSystemError } from '../base/thrown.ts';
 import { removePathSync } from '../ports/file-system.ts';
 import type { Connection } from './connection.ts';
 import { type Files, freeBytesOf, isDiskFullError } from './files.ts';
-import { fullError } from './health.ts';
+import { precautionError } from './health.ts';
 import { type WriteAheadLog, walLimits } from './write-ahead-log.ts';
+
+/**
+ * A changed row also changes its indexes and the pages above it. SQLite's b-trees have at most 20
+ * levels, and a split rewrites three pages in each; real trees are so flat that this covers several.
+ */
+const pagesPerRowMax = 20 * 3;
 
 interface Committing {
   readonly files: Files;
@@ -35,24 +41,27 @@ function claimSpace({ files, connection, log }: Committing): number | undefined 
   const freeBytes = freeBytesOf(files);
   // The commit writes the changed pages that are still in the cache. SQLite does not tell how many
   // they are, so on a tight disk only the attempt shows whether they fit.
-  const cachedBytesMax = 1_024 * connection.cacheKib;
+  const cachedBytesMax = Math.min(
+    1_024 * connection.cacheKib,
+    (connection.changedPageCount + 1) * pagesPerRowMax * log.pageBytes,
+  );
   if (growthBytes + cachedBytesMax <= freeBytes) return undefined;
-  const refusal = (): unknown =>
-    connection.fail(
-      fullError(`the disk has no space for ${growthBytes} more bytes of the database`),
-    );
   if (growthBytes > freeBytes) {
     const rollback = log.afterRollback();
-    if (growthBytes <= freeBytes + rollback.freedBytes) throw refusal();
-    // The space was missing before. Rows may still be deleted, and the log's usual size be used.
-    if (pageCount > (rollback.pageCount ?? 0) && growthBytes > walLimits.usualBytes)
-      throw refusal();
-    return undefined;
+    const wasMissing = growthBytes > freeBytes + rollback.freedBytes;
+    // If the space was missing before, rows may still be deleted, and the log's usual size be used.
+    const isHarmless =
+      pageCount <= (rollback.pageCount ?? 0) || growthBytes <= walLimits.usualBytes;
+    if (wasMissing && isHarmless) return undefined;
   }
+  // Only a write refuses a transaction, because some file systems report too little free space.
   try {
     return placeholderOf(`${files.path}-space`, growthBytes);
   } catch (error) {
-    if (isDiskFullError(error)) throw refusal();
+    if (isDiskFullError(error))
+      throw connection.fail(
+        precautionError(`the disk has no space for ${growthBytes} more bytes of the database`),
+      );
     // A precaution that cannot be taken, as without a free descriptor, must not stop a replica.
     if (isSystemError(error)) return undefined;
     throw error;

@@ -33,6 +33,11 @@ export function fullError(message: string): Error {
   return Object.assign(new Error(message), { errcode: codes.full });
 }
 
+/** As `fullError`, for a write that would fit, but leave no space for its checkpoint. */
+export function precautionError(message: string): Error {
+  return Object.assign(fullError(message), { isPrecaution: true });
+}
+
 /** Whether the disk was full. This may try a write, so call it before anything is deleted. */
 export function isFull(error: unknown, files: Files): boolean {
   const root = rootOf(error);
@@ -83,6 +88,7 @@ const texts: Readonly<Record<StoreTrouble['kind'], string>> = {
 export class Health {
   readonly #instance: Instance<object>;
   readonly #messages = new Map<StoreTrouble['kind'], string>();
+  #isPrecaution = false;
 
   constructor(instance: Instance<object>) {
     this.#instance = instance;
@@ -97,6 +103,7 @@ export class Health {
     if (this.#messages.has(kind)) return;
     const text = typeof reason === 'string' ? reason : reasonOf(rootOf(reason));
     const advice = kind === 'failed' ? `; ${failureAdvice}` : '';
+    if (kind === 'full') this.#isPrecaution = Object(rootOf(reason)).isPrecaution === true;
     this.#messages.set(kind, `the database ${path} ${texts[kind]}: ${text}${advice}`);
     this.#report();
   }
@@ -108,7 +115,12 @@ export class Health {
   #report(): void {
     const { home, partitionId = 0 } = this.#instance;
     const kind = troubleKinds.find((each) => this.#messages.has(each));
-    home?.onTrouble?.(partitionId, kind && { kind, message: this.#messages.get(kind) as string });
+    const trouble = kind && { kind, message: this.#messages.get(kind) as string };
+    const isPrecaution = kind === 'full' && this.#isPrecaution;
+    home?.onTrouble?.(
+      partitionId,
+      trouble && isPrecaution ? { ...trouble, isPrecaution } : trouble,
+    );
   }
 }
 

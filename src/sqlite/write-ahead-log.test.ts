@@ -182,10 +182,37 @@ test('where the space for a checkpoint is missing, only a transaction that adds 
   connection.raw.exec('BEGIN; DELETE FROM t WHERE rowid = 1');
   commitIfCheckpointFits(database);
   spill(connection);
+  mockFs(t, 'writeSync', () => {
+    throw Object.assign(new Error('no space'), { code: 'ENOSPC', syscall: 'write' });
+  });
   assert.throws(
     () => commitIfCheckpointFits(database),
     (error) => isFull(error, files),
   );
+});
+
+test('a transaction that fits commits although the disk reports too little space', async (t) => {
+  const database = await checkpointed(t, 0);
+  mockFs(t, 'statfsSync', () => ({ bavail: 1, bsize: 1, blocks: 1 }));
+  spill(database.connection);
+  commitIfCheckpointFits(database);
+  assert.ok(!database.connection.raw.isTransaction);
+});
+
+test('a small transaction on a tight disk writes no file to hold space', async (t) => {
+  const database = await checkpointed(t, 0);
+  const { connection } = database;
+  connection.setCache(32_768);
+  mockFs(t, 'statfsSync', () => ({ bavail: 4_000_000, bsize: 1, blocks: 1 }));
+  const writes = mockFs(t, 'writeSync');
+  const commit = (changedPageCount: number): number => {
+    connection.raw.exec('BEGIN; INSERT INTO t VALUES (zeroblob(10000))');
+    connection.changedPageCount = changedPageCount;
+    commitIfCheckpointFits(database);
+    return writes.callCount();
+  };
+  assert.equal(commit(3), 0);
+  assert.equal(commit(300), 1);
 });
 
 test('a rollback leaves the pages alone that another program has written to the log', async (t) => {

@@ -37,6 +37,8 @@ for (const [where, cacheKib] of [
       // The checkpoint needs 2 MiB, and the transaction 4.
       disk.fill(roomMib * mib);
       raw.exec('BEGIN IMMEDIATE; UPDATE t SET bytes = randomblob(length(bytes)) WHERE rowid < 5');
+      // The triggers of a service's tables count this.
+      connection.changedPageCount = (4 * mib) / log.pageBytes;
       const commit = (): void => commitIfCheckpointFits({ files, connection, log });
       if (roomMib === 7) commit();
       else assert.throws(commit, (error) => isFull(error, files));

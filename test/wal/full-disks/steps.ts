@@ -60,6 +60,14 @@ export const steps = {
     await expectCounting(filled, random, checkpointBytes);
   },
 
+  /** The node is restarted while such a command waits for space. */
+  async halfFittingRestart(filled, random) {
+    const roomBytes = await leaveRoomAfterRows(filled, random);
+    await filled.send(rowCountOf(roomBytes * (0.55 + random.below(10) / 100)));
+    await filled.restart();
+    await expectCounting(filled, random, checkpointBytes);
+  },
+
   /** A command nearly fills the disk, and then throws. */
   async regrettedCommand(filled, random) {
     await leaveRoomAfterRows(filled, random);

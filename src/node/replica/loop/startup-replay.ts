@@ -21,6 +21,7 @@ import { deliverBelowBase } from '../apply/delivery.ts';
 import { tryReplayIntoStore } from '../apply/store-replay.ts';
 import { noteServedByPeer } from '../lag/lagging-replica.ts';
 import { machineFailed, missingVersionOf } from '../machine-failed.ts';
+import { diskFullAtStart } from '../machine-store/store-troubles.ts';
 import { isAtVersion, routedVersion } from '../range-versions.ts';
 import { stopRetiredStores } from '../ranges/drop-replica.ts';
 import { isCrowded, spaceHere } from '../replicas.ts';
@@ -148,6 +149,7 @@ async function beginRestore(replicas: Replicas, { partition, base }: Restore): P
   const isSeeded = base === undefined && partition.storage.durableBase !== undefined;
   const tryReplay = (): Promise<boolean> => tryReplayIntoStore(replicas, partition);
   if (!isSeeded) await restoreBase(replicas, partition, partition.storage.durableBase, tryReplay);
+  replicas.stores.replayingPartitions.add(partition);
   // Accounts for the entries that are kept below the base for followers that were down.
   adoptCheaperLog(replicas, partition);
   if (partition.id === 0 && replicas.checkpoints.untakenIndexes.has(0)) {
@@ -196,9 +198,12 @@ function untilRestored(replicas: Replicas, partition: Partition): Promise<void> 
     // replica. If so, `noteServedByPeer` makes local reads wait until the replay is complete.
     const checkBackgroundReplay = (): void => {
       timer = clock.setTimer(electionMs, () => {
-        if (!mayReplayInBackground(replicas, partition)) return checkBackgroundReplay();
-        noteServedByPeer(replicas, partition, partition.applyState.restoreThroughIndex);
-        settle(resolve);
+        const { trouble } = partition;
+        if (mayReplayInBackground(replicas, partition)) {
+          noteServedByPeer(replicas, partition, partition.applyState.restoreThroughIndex);
+          settle(resolve);
+        } else if (trouble?.isPrecaution) settle(() => reject(diskFullAtStart(partition, trouble)));
+        else checkBackgroundReplay();
       });
     };
     const settle = (end: () => void): void => {
@@ -216,14 +221,15 @@ function untilRestored(replicas: Replicas, partition: Partition): Promise<void> 
 
 /**
  * Whether the start may continue while a replica applies a long version switch, or waits for a
- * lock: the other partitions need this node, and a supervisor that finds it unready would end the
- * migration again and again. The replica then catches up like one that lags. But splits and merges
- * must be replayed in their order.
+ * lock or for the space of SQLite's checkpoint: the other partitions need this node, and a
+ * supervisor that finds it unready would end the migration again and again. The replica then
+ * catches up like one that lags. But splits and merges must be replayed in their order.
  */
 function mayReplayInBackground(replicas: Replicas, partition: Partition): boolean {
   const { cluster, ranges, partitions } = replicas;
+  const isWaiting = isLocked(partition) || partition.trouble?.isPrecaution === true;
   return (
-    (isSwitching(replicas, partition) || isLocked(partition)) &&
+    (isSwitching(replicas, partition) || isWaiting) &&
     isAtVersion(partition, routedVersion(replicas, partition.id)) &&
     cluster.map.changes.length + ranges.retiredPartitions.size === 0 &&
     ![...partitions.values()].some(({ storage }) => isBorrowed(storage.durableBase))

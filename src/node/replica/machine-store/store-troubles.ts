@@ -65,7 +65,10 @@ export function noteStoreTrouble(
   replicas.stores.troubledPartitions.add(partition);
   const fields = { partitionId, reason: trouble.message };
   observeMassEvent(replicas, { ...events[trouble.kind], fields });
-  if (trouble.kind === 'full') replicas.stores.failStart?.(diskFullAtStart(partition, trouble));
+  // The other partitions have space, so the start may go on without this one (`startup-replay.ts`).
+  const mayGoOn = trouble.isPrecaution && replicas.stores.replayingPartitions.has(partition);
+  if (trouble.kind === 'full' && !mayGoOn)
+    replicas.stores.failStart?.(diskFullAtStart(partition, trouble));
   if (isDamaged(partition)) partition.snapshots.wait?.wait.fail(damageOf(partition));
   attendUnusable(replicas, partition);
 }
@@ -122,10 +125,11 @@ export async function runStart({ stores }: Replicas, start: () => Promise<void>)
     await Promise.race([start(), failure]);
   } finally {
     stores.failStart = undefined;
+    stores.replayingPartitions.clear();
   }
 }
 
-function diskFullAtStart(
+export function diskFullAtStart(
   { id: partitionId }: Partition,
   { message }: StoreTrouble,
 ): KommanderError {

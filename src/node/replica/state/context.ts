@@ -96,6 +96,8 @@ interface Stores {
   readonly transferCounts: Map<Partition, number>;
   /** Set while the node starts. */
   failStart: ((error: Error) => void) | undefined;
+  /** While the node starts: those that have their bases, and may replay in the background. */
+  readonly replayingPartitions: Set<Partition>;
 }
 
 export interface Replicas extends Shared {
@@ -207,7 +209,12 @@ export function newReplicas(
       ofPeers: new Map(),
       askTick: 0,
     },
-    stores: { troubledPartitions: new Set(), transferCounts: new Map(), failStart: undefined },
+    stores: {
+      troubledPartitions: new Set(),
+      transferCounts: new Map(),
+      failStart: undefined,
+      replayingPartitions: new Set(),
+    },
   };
 }
 
