@@ -213,6 +213,8 @@ export interface Wal {
    * never block.
    */
   blockedMs?(): number;
+  /** For the stores of the library alone: compacting fewer bytes than these may free no space. */
+  readonly _freedUnitBytes?: number;
   /** Completes pending writes first. Idempotent. */
   close(): Promise<void>;
 }

@@ -101,7 +101,10 @@ export function segmentWal(options: SegmentWalOptions): Wal {
       }
     },
   });
-  return portable(wal, { module: import.meta.url, factory: 'segmentWal', options: known });
+  return portable(
+    { ...wal, _freedUnitBytes: segmentBytes },
+    { module: import.meta.url, factory: 'segmentWal', options: known },
+  );
 }
 
 async function openSegments(

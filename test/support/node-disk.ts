@@ -37,6 +37,10 @@ export interface NodeDisk {
   fill(options?: { readonly untilCompaction: boolean }): void;
   /** What the store tells of its disk. */
   space?: DiskSpace;
+  /** What a refused write is said to lack. */
+  missingBytes?: number;
+  /** The unit in which the store is said to free space, from the next start on. */
+  freedUnitBytes?: number;
   /** They are taken again. */
   makeRoom(): void;
   /** Writes that were refused for want of room. */
@@ -128,7 +132,9 @@ export function nodeDisk(): NodeDisk {
           if (isFull && !isFreeing) {
             isWriting = false;
             counts.refused += 1;
-            throw new KommanderError('no room', { code: 'DISK_FULL' });
+            const { missingBytes: neededBytes } = disk;
+            const details = neededBytes === undefined ? {} : { freeBytes: 0, neededBytes };
+            throw new KommanderError('no room', { code: 'DISK_FULL', details });
           }
           if (isFailed) throw new KommanderError('the disk is broken', { code: 'WAL_FAILED' });
           await writeThrough(batch);
@@ -148,6 +154,7 @@ export function nodeDisk(): NodeDisk {
         },
         stats: () => store.stats(),
         space: () => disk.space,
+        _freedUnitBytes: disk.freedUnitBytes ?? 0,
         async close() {
           if (isGone()) return;
           for (const batch of unsynced.splice(0)) await store.write(batch);

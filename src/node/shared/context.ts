@@ -46,7 +46,7 @@ export function nowMs(shared: Shared): number {
 }
 
 /** Election timeouts before a failed snapshot or checkpoint is tried again. */
-const retryElectionTimeouts = 10;
+export const retryElectionTimeouts = 10;
 
 /** When a snapshot or checkpoint that failed now may be tried again, on the monotonic clock. */
 export function retryAtMs(shared: Shared): number {

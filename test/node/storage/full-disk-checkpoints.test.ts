@@ -3,13 +3,41 @@
 import assert from 'node:assert/strict';
 import { mock, test } from 'node:test';
 import { must } from '../../../src/base/assert.ts';
+import { utf8Text } from '../../../src/base/bytes.ts';
 import type { NodeOptions } from '../../../src/index.ts';
+import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import { electionMs, type NodeCluster, nodeCluster, text } from '../../support/node-cluster.ts';
 
 const texts = ['one', 'two', 'three', 'four'];
+/** Each of `texts` takes this much of the log. */
+const entryBytes = 1_000;
+/** By node, the state of the machine that was made last. */
+const states = new Map<string, string[]>();
+
+/** Keeps the texts without their padding, so that its state is smaller than its log. */
+function trimmingMachine(nodeId: string): StateMachine {
+  const state: string[] = [];
+  states.set(nodeId, state);
+  return {
+    apply: (entries) => entries.map(({ data }) => state.push(utf8Text(data).trim())),
+    snapshot: () => text(state.join()),
+    async restore(data) {
+      state.splice(0, state.length, ...utf8Text(await data.bytes()).split(','));
+    },
+  };
+}
 
 function clusterWith(settings: Partial<NodeOptions>, nodes = 1): NodeCluster {
-  return nodeCluster({ nodes, settings: { trailingEntries: 1, ...settings } });
+  const machine = trimmingMachine;
+  return nodeCluster({ nodes, machine, settings: { trailingEntries: 1, ...settings } });
+}
+
+/** One node, whose machine has snapshots of this size. */
+function clusterOfState(byteCount: number, partitions = 1) {
+  const snapshot = mock.fn(() => new Uint8Array(byteCount));
+  const machine = () => ({ apply() {}, restore() {}, snapshot });
+  const settings = { trailingEntries: 0 };
+  return { cluster: nodeCluster({ nodes: 1, partitions, machine, settings }), snapshot };
 }
 
 /** Fills the disks after `texts`. @returns the write that they refuse */
@@ -26,18 +54,16 @@ async function fillOpenLogs(
   beforeFull?: () => void,
 ): ReturnType<typeof fillLogs> {
   const node = cluster.node(await cluster.leader());
-  for (const each of texts) await cluster.drive(node.replicate(1, 'put', text(each)));
-  await cluster.converge();
+  for (const each of texts)
+    await cluster.drive(node.replicate(1, 'put', text(each.padEnd(entryBytes))));
+  // A node that has just started takes no checkpoint by itself.
+  await cluster.run(10 * electionMs);
   beforeFull?.();
   for (const nodeId of cluster.nodeIds) cluster.seat(nodeId).disk.fill({ untilCompaction: true });
   const refused = node.replicate(1, 'put', text('refused'), { timeoutMs: 600_000 });
   refused.catch(() => {});
   await cluster.until(() => node.status().diskFull, 'the disk is known to be full');
   return { refused };
-}
-
-function textsOf(cluster: NodeCluster, nodeId: string): string[] {
-  return cluster.journal(nodeId).entries.map((entry) => entry.text);
 }
 
 function hasWrittenBase(cluster: NodeCluster): boolean {
@@ -52,8 +78,7 @@ test('logs that have filled all disks are shortened, and the refused write follo
   for (const nodeId of cluster.nodeIds) await cluster.restart(nodeId);
   await cluster.leader();
   await cluster.converge();
-  for (const nodeId of cluster.nodeIds)
-    assert.deepEqual(textsOf(cluster, nodeId), [...texts, 'refused']);
+  for (const nodeId of cluster.nodeIds) assert.deepEqual(states.get(nodeId), [...texts, 'refused']);
 });
 
 test('a node starts from a base that has gone ahead of a refused write', async () => {
@@ -61,13 +86,14 @@ test('a node starts from a base that has gone ahead of a refused write', async (
   await fillLogs(cluster);
   const { disk } = cluster.seat('a');
   disk.beforeDurable = () => disk.hold();
-  await cluster.until(() => !cluster.node('a').status().diskFull, 'the log is shortened');
-  assert.ok(hasWrittenBase(cluster));
+  const isRetried = () => (disk.batches.at(-1)?.writes[0]?.entries.length ?? 0) > 0;
+  await cluster.until(() => hasWrittenBase(cluster) && isRetried(), 'the log is shortened');
+  assert.ok(cluster.node('a').status().diskFull, 'the refused write is not stored yet');
   disk.beforeDurable = undefined;
   await cluster.crash('a');
   await cluster.open('a');
   await cluster.leader();
-  assert.deepEqual(textsOf(cluster, 'a'), texts);
+  assert.deepEqual(states.get('a'), texts);
 });
 
 test('a held log gets its checkpoint only when the hold ends', async () => {
@@ -123,6 +149,93 @@ test('no state is written again whose last snapshot would not fit', async () => 
   assert.ok(node.status().diskFull);
   disk.space = { freeBytes: 100_000, totalBytes: 1_000_000 };
   await cluster.until(() => !node.status().diskFull, 'the log is shortened');
+});
+
+test('a state that has found no space is tried again only when more is free', async () => {
+  const { cluster, snapshot } = clusterOfState(1);
+  await using _ = cluster;
+  const { disk } = cluster.seat('a');
+  disk.snapshotState = 'full';
+  disk.space = { freeBytes: 1_000, totalBytes: 1_000_000 };
+  const { refused } = await fillLogs(cluster);
+  await cluster.run(50 * electionMs);
+  assert.equal(snapshot.mock.callCount(), 1);
+  disk.snapshotState = 'good';
+  disk.space = { freeBytes: 2_000, totalBytes: 1_000_000 };
+  await cluster.drive(refused);
+});
+
+for (const [what, stateBytes, need, isTaken] of [
+  ['its snapshot is larger than the entries', 5 * entryBytes, {}, false],
+  ['the disk lacks more than the entries', 1, { missingBytes: 5 * entryBytes }, false],
+  ['the entries are less than the store frees', 1, { freedUnitBytes: 5 * entryBytes }, false],
+  ['its snapshot takes what the disk lacks', 2 * entryBytes, { missingBytes: 3_000 }, false],
+  ['it frees what the disk lacks', 2 * entryBytes, { missingBytes: entryBytes }, true],
+] as const)
+  test(`a full disk gets ${isTaken ? 'a' : 'no'} checkpoint if ${what}`, async () => {
+    await using cluster = clusterOfState(stateBytes).cluster;
+    const { disk } = cluster.seat('a');
+    Object.assign(disk, need);
+    await fillLogs(cluster);
+    await cluster.run(20 * electionMs);
+    assert.equal(hasWrittenBase(cluster), isTaken);
+  });
+
+test('logs that only together free enough all get their checkpoints', async () => {
+  const { cluster, snapshot } = clusterOfState(1, 4);
+  await using _ = cluster;
+  const { disk } = cluster.seat('a');
+  disk.freedUnitBytes = 3.5 * entryBytes;
+  await cluster.openAll();
+  const node = cluster.node('a');
+  for (const id of [1, 2, 3, 4])
+    await cluster.drive(node.replicate(id, 'put', new Uint8Array(entryBytes)));
+  disk.fill();
+  node.replicate(1, 'put', text('refused')).catch(() => {});
+  await cluster.run(15 * electionMs);
+  disk.makeRoom();
+  assert.equal(snapshot.mock.callCount(), 4);
+});
+
+test('a hold can be taken again after a start on a full disk', async () => {
+  await using cluster = clusterWith({}, 3);
+  await cluster.openAll();
+  const leader = await cluster.leader();
+  for (const each of texts)
+    await cluster.drive(cluster.node(leader).replicate(1, 'put', text(each.padEnd(entryBytes))));
+  await cluster.converge();
+  const [follower = ''] = cluster.followers(leader);
+  const node = await cluster.restart(follower);
+  const { disk } = cluster.seat(follower);
+  disk.fill({ untilCompaction: true });
+  await cluster.drive(cluster.node(leader).replicate(1, 'put', text('refused')));
+  await cluster.run(5 * electionMs);
+  assert.ok(node.status().diskFull);
+  node.retain(1, 1, 'reader');
+  disk.makeRoom();
+});
+
+test('a store that lags behind the log gets the same base only once', async () => {
+  const machine = () => ({
+    apply() {},
+    restore() {},
+    snapshot: () => new Uint8Array(1),
+    appliedIndex: () => durableIndex,
+  });
+  let durableIndex = 0;
+  await using cluster = nodeCluster({ nodes: 1, machine, settings: { trailingEntries: 4 } });
+  await cluster.openAll();
+  const first = await cluster.drive(cluster.node('a').replicate(1, 'put', text('first')));
+  durableIndex = first.index;
+  await cluster.drive(cluster.node('a').replicate(1, 'put', text('second')));
+  await fillOpenLogs(cluster);
+  await cluster.run(50 * electionMs);
+  const { disk } = cluster.seat('a');
+  const writes = disk.batches.flatMap((batch) => batch.writes);
+  disk.makeRoom();
+  const isSame = ({ partitionId, base }: (typeof writes)[number]): boolean =>
+    partitionId === 1 && base?.index === durableIndex;
+  assert.equal(writes.filter(isSame).length, 1);
 });
 
 test('a full disk has at most two states written at a time', async () => {
@@ -181,7 +294,7 @@ test('a log whose base is its last applied entry is shortened without another sn
   await cluster.drive(cluster.node(leader).replicate(1, 'put', text('refused')));
   await cluster.until(() => node.status().diskFull, 'the disk is known to be full');
   await cluster.converge();
-  assert.deepEqual(textsOf(cluster, follower), [...texts, 'refused']);
+  assert.deepEqual(states.get(follower), [...texts, 'refused']);
   const writes = disk.batches.slice(earlierCount).flatMap((batch) => batch.writes);
   assert.ok(writes.every(({ partitionId, base }) => partitionId !== 1 || base === undefined));
 });

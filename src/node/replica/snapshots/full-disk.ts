@@ -7,52 +7,114 @@ import { messageOf } from '../../../base/thrown.ts';
 import { changeOf } from '../../../cluster/partition-map.ts';
 import { termAt } from '../../../raft/log.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { nowMs, retryAtMs } from '../../shared/index.ts';
+import { nowMs, retryAtMs, retryElectionTimeouts } from '../../shared/index.ts';
+import { hasLastingStore } from '../machine-store/uncertain-store.ts';
 import { addPause } from '../pauses.ts';
 import { isNeededBySplit } from '../range-versions.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
 import { hasDurableRange } from '../storage/overtaking.ts';
 import { isDiskFull } from '../storage/queue.ts';
+import { guard } from '../turns.ts';
 import { advanceBaseOfMachine } from './bases.ts';
 import { beginCheckpoint, maySnapshotAnother } from './checkpoints.ts';
+import { bytesAt } from './marks.ts';
 import { allowCompaction, lowestHold, trailingIndexAt } from './retention.ts';
 import { checkpointBytesOf } from './stored.ts';
 
-/** Begins the checkpoints that would shorten a log. Called at every tick. */
+/** Begins the checkpoints that would end the shortage. Called at every tick. */
 export function checkpointWhileFull(replicas: Replicas): void {
-  if (!isDiskFull(replicas) || replicas.node.state !== 'running') return;
-  const { checkpointBytes, checkpointEntries } = replicas.settings;
+  const { settings, node } = replicas;
+  const { plannedWhileFull: planned } = replicas.checkpoints;
+  if (!isDiskFull(replicas) || node.state !== 'running') return planned.clear();
   // The program has asked for no automatic checkpoints.
-  if (checkpointBytes === 0 && checkpointEntries === 0) return;
+  if (settings.checkpointBytes === 0 && settings.checkpointEntries === 0) return;
+  // Holds are not stored, so their owners need time to take them again after a start.
+  if (node.tickCount < retryElectionTimeouts * settings.electionTicks) return;
   const freeBytes = replicas.wal.space?.()?.freeBytes ?? Number.POSITIVE_INFINITY;
-  for (const partition of replicas.partitions.values()) {
+  // A plan is carried out as a whole, since its last checkpoints alone would not seem worthwhile.
+  if (planned.size === 0) planCheckpoints(replicas, freeBytes);
+  for (const [partition, bytesMax] of planned) {
+    if (!maySnapshotAnother(replicas)) return;
+    planned.delete(partition);
+    if (replicas.partitions.get(partition.id) !== partition || !isSettled(replicas, partition))
+      continue;
     const { checkpoints, applyState } = partition;
     const index = applyState.lastApplied;
-    const last = checkpoints.lastAttemptWhileFull;
-    if (last?.index === index && nowMs(replicas) < last.retryAtMs) continue;
-    if (!wouldShortenLog(replicas, partition) || !isSettled(replicas, partition)) continue;
-    if (checkpointBytesOf(replicas, partition) > freeBytes) continue;
-    if (!maySnapshotAnother(replicas)) return;
-    checkpoints.lastAttemptWhileFull = { index, retryAtMs: retryAtMs(replicas) };
+    checkpoints.lastAttemptWhileFull = { index, retryAtMs: retryAtMs(replicas), freeBytes };
     const end = (): void => {
       checkpoints.isTaking = false;
     };
     beginCheckpoint(replicas, partition);
-    const run = (): Promise<void> => takeOwnCheckpoint(replicas, partition, index).finally(end);
+    const run = (): Promise<void> =>
+      takeOwnCheckpoint(replicas, partition, { index, bytesMax }).finally(end);
     addPause(replicas, partition, { index, onMissed: end, run });
   }
 }
 
-function wouldShortenLog(replicas: Replicas, partition: Partition): boolean {
-  const { machine, applyState, retention, raft } = partition;
-  // Without a machine, only the leader knows which entries the members still need.
-  if (machine?.snapshot === undefined) return false;
+/**
+ * Plans checkpoints only if together they free what the disk lacks: otherwise they would drop
+ * entries that a backup may still need, for nothing. The size of a snapshot is not known before it
+ * is written, so each gets a limit, which is its share of the surplus.
+ */
+function planCheckpoints(replicas: Replicas, freeBytes: number): void {
+  const gains = new Map<Partition, number>();
+  let gainedBytes = 0;
+  for (const partition of replicas.partitions.values()) {
+    // Without a machine, only the leader knows which entries the members still need.
+    if (partition.machine?.snapshot === undefined || !isSettled(replicas, partition)) continue;
+    compactBelowBase(replicas, partition);
+    // The base of the system partition would wait behind the refused writes.
+    if (partition.id === 0) continue;
+    const bytes = compactedBytesOf(replicas, partition);
+    if (bytes <= 0 || !mayAttempt(replicas, partition, freeBytes)) continue;
+    gains.set(partition, bytes);
+    gainedBytes += bytes;
+  }
+  const wantedBytes = Math.max(replicas.writer.missingBytes, replicas.wal._freedUnitBytes ?? 0);
+  if (gainedBytes <= wantedBytes) return;
+  const surplusShare = 1 - wantedBytes / gainedBytes;
+  for (const [partition, bytes] of gains) {
+    const bytesMax = checkpointBytesOf(replicas, partition) + surplusShare * bytes;
+    replicas.checkpoints.plannedWhileFull.set(partition, bytesMax);
+  }
+}
+
+/**
+ * Compacts what a checkpoint of an earlier process has allowed, but a hold has kept. The size of
+ * those entries is unknown, and dropping them needs no snapshot.
+ */
+function compactBelowBase(replicas: Replicas, partition: Partition): void {
+  const { baseIndex: index } = partition.storage;
+  if (partition.retention.checkpointMarks.length > 0) return;
+  if (index <= partition.raft.log.compactedIndex) return;
+  guard(replicas, partition, () =>
+    allowCompaction(replicas, partition, { index, membersIndex: index }),
+  );
+}
+
+/** About the size of the entries that a checkpoint would remove now. */
+function compactedBytesOf(replicas: Replicas, partition: Partition): number {
+  const { applyState, retention, raft, storage } = partition;
+  if (applyState.lastApplied <= storage.baseIndex) return 0;
+  const fromIndex = Math.max(retention.trailingIndex, raft.log.compactedIndex);
   const throughIndex = Math.min(
     trailingIndexAt(replicas, partition, applyState.lastApplied),
     (lowestHold(partition)?.fromIndex ?? Number.POSITIVE_INFINITY) - 1,
   );
-  return throughIndex > Math.max(retention.trailingIndex, raft.log.compactedIndex);
+  if (throughIndex <= fromIndex) return 0;
+  return bytesAt(partition, throughIndex) - bytesAt(partition, fromIndex);
+}
+
+function mayAttempt(replicas: Replicas, partition: Partition, freeBytes: number): boolean {
+  if (checkpointBytesOf(replicas, partition) > freeBytes) return false;
+  const last = partition.checkpoints.lastAttemptWhileFull;
+  if (last?.index !== partition.applyState.lastApplied) return true;
+  if (nowMs(replicas) < last.retryAtMs) return false;
+  // A machine's own store may have made more entries durable, and is cheap to ask.
+  if (hasLastingStore(replicas, partition)) return true;
+  // The same state would not fit into the same space.
+  return freeBytes > last.freeBytes || freeBytes === Number.POSITIVE_INFINITY;
 }
 
 /** Whether the replica is sound and idle. Splits and merges take snapshots in their own order. */
@@ -72,17 +134,13 @@ function isSettled(replicas: Replicas, partition: Partition): boolean {
 async function takeOwnCheckpoint(
   replicas: Replicas,
   partition: Partition,
-  index: LogIndex,
+  { index, bytesMax }: { readonly index: LogIndex; readonly bytesMax: number },
 ): Promise<void> {
   const term = termAt(partition.raft.log, index);
-  // A snapshot from the leader may have replaced the log meanwhile.
-  if (term === undefined || index < partition.storage.baseIndex) return;
+  // Another snapshot may have become the base meanwhile. A second one would get its name.
+  if (term === undefined || index <= partition.storage.baseIndex) return;
   try {
-    // An earlier process may have stored this base without compacting the log. A second snapshot
-    // would get the name of the stored one.
-    if (index === partition.storage.baseIndex)
-      allowCompaction(replicas, partition, { index, membersIndex: index });
-    else await advanceBaseOfMachine(replicas, partition, { index, term });
+    await advanceBaseOfMachine(replicas, partition, { index, term, bytesMax });
   } catch (error) {
     const fields = { partitionId: partition.id, reason: messageOf(error) };
     replicas.observe({ level: 'warn', name: 'checkpoint-failed', fields });

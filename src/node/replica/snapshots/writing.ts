@@ -35,16 +35,17 @@ export interface WrittenSnapshot {
 interface Writing {
   readonly name: string;
   readonly isCancelled: () => boolean;
+  readonly bytesMax?: number | undefined;
 }
 
 /**
- * @returns undefined if `isCancelled` ended it
+ * @returns undefined if `isCancelled` ended it, or it is larger than `bytesMax`
  * @throws StateStreamError, DISK_FULL, WAL_FAILED
  */
 export async function writeState(
   replicas: Replicas,
   { sessionTable, stream, isInBackground }: SnapshotSource,
-  { name, isCancelled }: Writing,
+  { name, isCancelled, bytesMax = Number.POSITIVE_INFINITY }: Writing,
 ): Promise<WrittenSnapshot | undefined> {
   const writer = await replicas.wal.snapshots.create(name);
   try {
@@ -60,8 +61,10 @@ export async function writeState(
       writer,
       periodicYielder(replicas, isInBackground ? turnMsMax : undefined),
     );
-    const byteLength = stream === undefined ? 0 : await appendAll(sink, stream, isCancelled);
-    if (byteLength !== undefined) {
+    const isTooLarge = (): boolean => writer.byteLength > bytesMax;
+    const isOver = (): boolean => isCancelled() || isTooLarge();
+    const byteLength = stream === undefined ? 0 : await appendAll(sink, stream, isOver);
+    if (byteLength !== undefined && !isTooLarge()) {
       if (stream !== undefined) parts.push({ name: machinePart, byteLength });
       return { stored: { name, ...(await writer.finish()) }, parts };
     }

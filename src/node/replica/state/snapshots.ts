@@ -180,8 +180,10 @@ export interface CheckpointCounts {
   isProposed: boolean;
   /** Earliest time of the next attempt, on the monotonic clock. */
   notBeforeMs: number;
-  /** The last checkpoint that this replica has begun by itself, and when it may be repeated. */
-  lastAttemptWhileFull: { readonly index: LogIndex; readonly retryAtMs: number } | undefined;
+  /** The last checkpoint that this replica has begun by itself, and the free space then. */
+  lastAttemptWhileFull:
+    | { readonly index: LogIndex; readonly retryAtMs: number; readonly freeBytes: number }
+    | undefined;
 }
 
 export function newCheckpointCounts(baseIndex: LogIndex): CheckpointCounts {

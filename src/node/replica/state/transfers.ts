@@ -69,6 +69,8 @@ export interface CheckpointSchedule {
   readonly duePartitions: Set<Partition>;
   /** Partitions whose checkpoint this node has proposed or is taking. */
   readonly inProgress: Set<Partition>;
+  /** The checkpoints that are to free a full disk, with the largest snapshot that each may write. */
+  readonly plannedWhileFull: Map<Partition, number>;
   /** Partitions whose last checkpoint has left entries for a follower. */
   readonly catchingUp: Set<Partition>;
   /** Partitions of which a peer receives a snapshot. */
@@ -112,6 +114,7 @@ export function newCheckpointSchedule(): CheckpointSchedule {
   return {
     duePartitions: new Set(),
     inProgress: new Set(),
+    plannedWhileFull: new Map(),
     catchingUp: new Set(),
     withReceivers: new Set(),
     retainingEntries: new Set(),
