@@ -13,7 +13,7 @@ import { type WriteAheadLog, walLimits } from './write-ahead-log.ts';
 
 /**
  * A changed row also changes its indexes and the pages above it. SQLite's b-trees have at most 20
- * levels, and a split rewrites three pages in each; real trees are so flat that this covers several.
+ * levels, and a split rewrites three pages in each. Real trees are flat, so this covers indexes.
  */
 const pagesPerRowMax = 20 * 3;
 

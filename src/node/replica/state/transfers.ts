@@ -69,7 +69,7 @@ export interface CheckpointSchedule {
   readonly duePartitions: Set<Partition>;
   /** Partitions whose checkpoint this node has proposed or is taking. */
   readonly inProgress: Set<Partition>;
-  /** The checkpoints that are to free a full disk, with the largest snapshot that each may write. */
+  /** The checkpoints that are to free a full disk, with the size limit of each snapshot. */
   readonly plannedWhileFull: Map<Partition, number>;
   /** Partitions whose last checkpoint has left entries for a follower. */
   readonly catchingUp: Set<Partition>;
