@@ -8,7 +8,7 @@ import { isSystemError } from '../base/thrown.ts';
 import { removePathSync } from '../ports/file-system.ts';
 import type { Connection } from './connection.ts';
 import { type Files, freeBytesOf, isDiskFullError } from './files.ts';
-import { precautionError } from './health.ts';
+import { asPrecaution, fullError } from './health.ts';
 import { type WriteAheadLog, walLimits } from './write-ahead-log.ts';
 
 /**
@@ -28,6 +28,8 @@ export function commitIfCheckpointFits(database: Committing): void {
   const descriptor = database.files.isKept ? claimSpace(database) : undefined;
   try {
     database.connection.step('COMMIT');
+  } catch (error) {
+    throw descriptor === undefined ? error : asPrecaution(error);
   } finally {
     if (descriptor !== undefined) closeSync(descriptor);
   }
@@ -60,7 +62,9 @@ function claimSpace({ files, connection, log }: Committing): number | undefined 
   } catch (error) {
     if (isDiskFullError(error))
       throw connection.fail(
-        precautionError(`the disk has no space for ${growthBytes} more bytes of the database`),
+        asPrecaution(
+          fullError(`the disk has no space for ${growthBytes} more bytes of the database`),
+        ),
       );
     // A precaution that cannot be taken, as without a free descriptor, must not stop a replica.
     if (isSystemError(error)) return undefined;

@@ -33,9 +33,10 @@ export function fullError(message: string): Error {
   return Object.assign(new Error(message), { errcode: codes.full });
 }
 
-/** As `fullError`, for a write that would fit, but leave no space for its checkpoint. */
-export function precautionError(message: string): Error {
-  return Object.assign(fullError(message), { isPrecaution: true });
+/** Marks the error of a write that might have fitted, but not beside its checkpoint. */
+export function asPrecaution(error: unknown): unknown {
+  Object.assign(Object(rootOf(error)), { isPrecaution: true });
+  return error;
 }
 
 /** Whether the disk was full. This may try a write, so call it before anything is deleted. */

@@ -42,6 +42,8 @@ for (const [where, cacheKib] of [
       const commit = (): void => commitIfCheckpointFits({ files, connection, log });
       if (roomMib === 7) commit();
       else assert.throws(commit, (error) => isFull(error, files));
+      // A start goes on without a replica that waits for this reason.
+      assert.equal(Object(connection.failure?.cause).isPrecaution === true, roomMib === 5);
       if (raw.isTransaction) raw.exec('ROLLBACK');
       log.noteRollback();
       assert.equal(raw.prepare('PRAGMA wal_checkpoint(TRUNCATE)').get()?.busy, 0);
