@@ -96,6 +96,20 @@ test('a node starts from a base that has gone ahead of a refused write', async (
   assert.deepEqual(states.get('a'), texts);
 });
 
+test('a log is shortened too if only a database lacks space', async () => {
+  const { cluster: opened } = clusterOfState(1, 2);
+  await using cluster = opened;
+  await cluster.openAll();
+  const node = cluster.node(await cluster.leader());
+  for (const each of texts)
+    await cluster.drive(node.replicate(1, 'put', text(each.padEnd(entryBytes))));
+  await cluster.run(20 * electionMs);
+  assert.ok(!hasWrittenBase(cluster));
+  const { storeHome } = must(cluster.seat('a').layers, 'the node is open').settings;
+  storeHome.onTrouble?.(2, { kind: 'full', message: 'the database has no space' });
+  await cluster.until(() => hasWrittenBase(cluster), 'the log is shortened', 5 * electionMs);
+});
+
 test('a held log gets its checkpoint only when the hold ends', async () => {
   await using cluster = clusterWith({});
   let hold: Disposable | undefined;

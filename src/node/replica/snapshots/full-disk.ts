@@ -26,7 +26,7 @@ import { checkpointBytesOf } from './stored.ts';
 export function checkpointWhileFull(replicas: Replicas): void {
   const { settings, node } = replicas;
   const { plannedWhileFull: planned } = replicas.checkpoints;
-  if (!isDiskFull(replicas) || node.state !== 'running') return planned.clear();
+  if (!lacksSpace(replicas) || node.state !== 'running') return planned.clear();
   // The program has asked for no automatic checkpoints.
   if (settings.checkpointBytes === 0 && settings.checkpointEntries === 0) return;
   // Holds are not stored, so their owners need time to take them again after a start.
@@ -52,6 +52,14 @@ export function checkpointWhileFull(replicas: Replicas): void {
   }
 }
 
+/** A database may lack the space that the log takes, although the log itself still has room. */
+function lacksSpace(replicas: Replicas): boolean {
+  if (isDiskFull(replicas)) return true;
+  for (const { trouble } of replicas.stores.troubledPartitions)
+    if (trouble?.kind === 'full') return true;
+  return false;
+}
+
 /**
  * Plans checkpoints only if together they free what the disk lacks: otherwise they would drop
  * entries that a backup may still need, for nothing. The size of a snapshot is not known before it
@@ -71,7 +79,8 @@ function planCheckpoints(replicas: Replicas, freeBytes: number): void {
     gains.set(partition, bytes);
     gainedBytes += bytes;
   }
-  const wantedBytes = Math.max(replicas.writer.missingBytes, replicas.wal._freedUnitBytes ?? 0);
+  const missingBytes = isDiskFull(replicas) ? replicas.writer.missingBytes : 0;
+  const wantedBytes = Math.max(missingBytes, replicas.wal._freedUnitBytes ?? 0);
   if (gainedBytes <= wantedBytes) return;
   const surplusShare = 1 - wantedBytes / gainedBytes;
   for (const [partition, bytes] of gains) {
