@@ -469,7 +469,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'After a merge, the positions of the journal go on from those of the target.',
     profile: 'ranges',
     model: 'subscriptions',
-    seed: 1,
+    seed: 3,
     places: [{ function: 'mergedMarks', change: { replace: 'max', by: 'min' } }],
   },
   {
@@ -477,7 +477,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'The journal drops events that a named consumer has not acknowledged.',
     profile: 'ranges',
     model: 'subscriptions',
-    seed: 4,
+    seed: 1,
     places: [{ function: 'heldPosition', change: { returns: 'Infinity' } }],
   },
   {
@@ -485,7 +485,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'The leader switches to the newest version, whatever code the other members have.',
     profile: 'quick',
     model: 'versions',
-    seed: 3,
+    seed: 6,
     places: [{ function: 'limitOf', beside: 'planSwitch', change: { returns: 'undefined' } }],
   },
   {

@@ -212,6 +212,8 @@ export interface ActiveModel {
   onOpened(nodeProcess: NodeProcess): void;
   startBurst(rush: Rush): void;
   finish(): Promise<void>;
+  /** Called when no process runs any more, also after a violation. */
+  end?(): void;
 }
 
 export interface World {

@@ -193,15 +193,12 @@ export const model: Model<StateMachine, keyof typeof counters> = {
         if (answer.kind === 'failed' && answer.error.code === 'COMMAND_REFUSED')
           denied.push(input.serial);
       },
+      end: () => retention.restoreLimits(),
       async finish(processes) {
         const members = processes.filter(({ node }) => node.status().state === 'running');
-        try {
-          await checkPresent(viewers, members).finally(finished.resolve);
-          await checkEnd(world, members, subscribers);
-          await checkHandOver(run, service, members);
-        } finally {
-          retention.restoreLimits();
-        }
+        await checkPresent(viewers, members).finally(finished.resolve);
+        await checkEnd(world, members, subscribers);
+        await checkHandOver(run, service, members);
         const [first] = subscribers;
         const missed = denied.filter((each) => first?.from === 'first' && !first.refused.has(each));
         run.check(missed.length === 0, 'A subscriber gets every refusal', () => missed.join());

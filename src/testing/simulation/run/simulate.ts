@@ -165,6 +165,7 @@ async function simulateAny(
   const evidence = violation === undefined ? [] : evidenceFor(world, violation);
   for (const { nodeProcess } of world.hosts.values()) nodeProcess?.clock.kill();
   for (const home of world.storeHomes) void closeStores(home);
+  world.activeModel?.end?.();
   return {
     seed: settings.seed,
     stepCount: world.stepCount,

@@ -178,6 +178,7 @@ function activeModelOf(stage: Stage): ActiveModel {
       for (let count = 0; count < rush.countMax; count++)
         void busy(world, stage.clients, () => parts.client?.(newClient(stage, rush)));
     },
+    end: () => parts.end?.(),
     async finish() {
       await parts.recover?.(stores);
       void busy(world, actors, () => parts.finish?.(open()));

@@ -100,6 +100,8 @@ export interface ModelParts<Machine extends StateMachine> {
   recover?(stores: readonly OldStore[]): Promise<void>;
   /** The last check, in the healed cluster at rest. It may call the nodes and let time pass. */
   finish?(processes: readonly ModelProcess<Machine>[]): Promise<void> | void;
+  /** Called when no process runs any more. */
+  end?(): void;
 }
 
 export interface ModelRun<Counter extends string = string> {
