@@ -39,6 +39,11 @@ export function asPrecaution(error: unknown): unknown {
   return error;
 }
 
+/** Whether `asPrecaution` has marked this error. */
+export function isPrecaution(error: unknown): boolean {
+  return (rootOf(error) as { readonly isPrecaution?: true } | undefined)?.isPrecaution === true;
+}
+
 /** Whether the disk was full. This may try a write, so call it before anything is deleted. */
 export function isFull(error: unknown, files: Files): boolean {
   const root = rootOf(error);
@@ -104,7 +109,7 @@ export class Health {
     if (this.#messages.has(kind)) return;
     const text = typeof reason === 'string' ? reason : reasonOf(rootOf(reason));
     const advice = kind === 'failed' ? `; ${failureAdvice}` : '';
-    if (kind === 'full') this.#isPrecaution = Object(rootOf(reason)).isPrecaution === true;
+    if (kind === 'full') this.#isPrecaution = isPrecaution(reason);
     this.#messages.set(kind, `the database ${path} ${texts[kind]}: ${text}${advice}`);
     this.#report();
   }
@@ -117,10 +122,10 @@ export class Health {
     const { home, partitionId = 0 } = this.#instance;
     const kind = troubleKinds.find((each) => this.#messages.has(each));
     const trouble = kind && { kind, message: this.#messages.get(kind) as string };
-    const isPrecaution = kind === 'full' && this.#isPrecaution;
+    const isMarked = kind === 'full' && this.#isPrecaution;
     home?.onTrouble?.(
       partitionId,
-      trouble && isPrecaution ? { ...trouble, isPrecaution } : trouble,
+      trouble && isMarked ? { ...trouble, isPrecaution: true } : trouble,
     );
   }
 }

@@ -9,7 +9,7 @@ import { commitIfCheckpointFits } from '../../../src/sqlite/checkpoint-space.ts'
 import { Connection } from '../../../src/sqlite/connection.ts';
 import { inlineDisk } from '../../../src/sqlite/disk.ts';
 import type { Files } from '../../../src/sqlite/files.ts';
-import { isFull } from '../../../src/sqlite/health.ts';
+import { isFull, isPrecaution } from '../../../src/sqlite/health.ts';
 import { WriteAheadLog, walSettings } from '../../../src/sqlite/write-ahead-log.ts';
 import { smallDisk } from '../../support/disk-faults.ts';
 
@@ -43,7 +43,7 @@ for (const [where, cacheKib] of [
       if (roomMib === 7) commit();
       else assert.throws(commit, (error) => isFull(error, files));
       // A start goes on without a replica that waits for this reason.
-      assert.equal(Object(connection.failure?.cause).isPrecaution === true, roomMib === 5);
+      assert.equal(isPrecaution(connection.failure), roomMib === 5);
       if (raw.isTransaction) raw.exec('ROLLBACK');
       log.noteRollback();
       assert.equal(raw.prepare('PRAGMA wal_checkpoint(TRUNCATE)').get()?.busy, 0);

@@ -21,7 +21,7 @@ import { deliverBelowBase } from '../apply/delivery.ts';
 import { tryReplayIntoStore } from '../apply/store-replay.ts';
 import { noteServedByPeer } from '../lag/lagging-replica.ts';
 import { machineFailed, missingVersionOf } from '../machine-failed.ts';
-import { diskFullAtStart } from '../machine-store/store-troubles.ts';
+import { diskFullAtStart, noteReplaying } from '../machine-store/store-troubles.ts';
 import { isAtVersion, routedVersion } from '../range-versions.ts';
 import { stopRetiredStores } from '../ranges/drop-replica.ts';
 import { isCrowded, spaceHere } from '../replicas.ts';
@@ -149,7 +149,7 @@ async function beginRestore(replicas: Replicas, { partition, base }: Restore): P
   const isSeeded = base === undefined && partition.storage.durableBase !== undefined;
   const tryReplay = (): Promise<boolean> => tryReplayIntoStore(replicas, partition);
   if (!isSeeded) await restoreBase(replicas, partition, partition.storage.durableBase, tryReplay);
-  replicas.stores.replayingPartitions.add(partition);
+  noteReplaying(replicas, partition);
   // Accounts for the entries that are kept below the base for followers that were down.
   adoptCheaperLog(replicas, partition);
   if (partition.id === 0 && replicas.checkpoints.untakenIndexes.has(0)) {

@@ -129,6 +129,11 @@ export async function runStart({ stores }: Replicas, start: () => Promise<void>)
   }
 }
 
+/** Called in the start, when a partition has its base. */
+export function noteReplaying({ stores }: Replicas, partition: Partition): void {
+  stores.replayingPartitions.add(partition);
+}
+
 export function diskFullAtStart(
   { id: partitionId }: Partition,
   { message }: StoreTrouble,
