@@ -3,12 +3,13 @@
 // but for those that the product fixes.
 
 import assert from 'node:assert/strict';
-import { statfsSync } from 'node:fs';
+import { globSync, statfsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import { must } from '../../../src/base/assert.ts';
 import { isKommanderError } from '../../../src/base/errors.ts';
 import { defineMachine, type KommanderNode, openNode } from '../../../src/index.ts';
 import { type Database, sqlite } from '../../../src/sqlite/index.ts';
+import { walLimits } from '../../../src/sqlite/write-ahead-log.ts';
 import { freeBytesMin } from '../../../src/wal/segment/room.ts';
 import { segmentWal } from '../../../src/wal/segment.ts';
 import type { SmallDisk } from '../../support/disk-faults.ts';
@@ -21,7 +22,7 @@ export const checkpointBytes = 8 * mib;
 /** What the manual says that the log needs beside its live entries. */
 export const logOverheadBytes = freeBytesMin + 6 * segmentBytes;
 /** The stated time: once what is live fits, a write succeeds within it. */
-const recoveryMsMax = 30_000;
+export const recoveryMsMax = 30_000;
 const callOptions = { timeoutMs: 500 };
 
 /** A row takes one page of the database. */
@@ -141,6 +142,13 @@ export class FilledNode {
 
   clear(): Promise<true | Error> {
     return attempt(this.node.service(mail).clear(undefined, callOptions));
+  }
+
+  /** Whether SQLite's checkpoints have copied all large commits into the databases. */
+  hasShortWriteAheadLogs(): boolean {
+    const paths = globSync(join(this.disk.path, 'data', 'state', '*.sqlite-wal'));
+    assert.ok(paths.length > 0, 'the databases are open');
+    return paths.every((path) => statSync(path).size <= walLimits.usualBytes);
   }
 
   /** Adds an entry to the log of partition 1. */

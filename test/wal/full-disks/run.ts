@@ -5,7 +5,8 @@ import { spawnSync } from 'node:child_process';
 import { must } from '../../../src/base/assert.ts';
 import { seededRandom } from '../../../src/base/random.ts';
 import type { SmallDisk } from '../../support/disk-faults.ts';
-import { expectWrite, FilledNode } from './filled-node.ts';
+import { until } from '../../support/until.ts';
+import { expectWrite, FilledNode, recoveryMsMax } from './filled-node.ts';
 import { steps } from './steps.ts';
 
 export type StepName = keyof typeof steps;
@@ -35,6 +36,10 @@ export async function runPlan(
         // A command that has waited for space runs now, and leaves the next step an empty table.
         disk.makeRoom();
         await expectWrite('the removal of the rows', () => filled.clear());
+        // The next step measures the room that it leaves. A running checkpoint would take that, and
+        // the manual says that a disk stays full if another program takes a checkpoint's space.
+        const isSettled = (): boolean => filled.hasShortWriteAheadLogs();
+        await until('the write-ahead logs are short', isSettled, 10, recoveryMsMax);
         if (random.below(3) === 0) await filled.restart();
       } catch (cause) {
         const where = `seed ${seed} fails in step ${at + 1} of ${plan.join(', ')}`;
