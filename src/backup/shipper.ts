@@ -427,9 +427,14 @@ async function keepSurveying({ origin, settings, cuts }: Shipping, chain: Chain)
  * Replaces the bases that have an outdated version of their service, and notes which versions of
  * the services a restore needs (`versions.ts`).
  */
-async function keepReviewingVersions({ origin, cuts }: Shipping, chain: Chain): Promise<void> {
+async function keepReviewingVersions(shipping: Shipping, chain: Chain): Promise<void> {
+  const { origin, cuts } = shipping;
   const { signal } = chain.objects;
   const known: KnownBases = new Map();
+  // A review before the first cut can renew nothing, and would put that off by a whole interval.
+  const dueMs = origin.clock.monotonicMs() + versionsIntervalMs;
+  while (!signal.aborted && chain.lastCut === undefined && origin.clock.monotonicMs() < dueMs)
+    await sleep(shipping, dueMs - origin.clock.monotonicMs());
   for (; !signal.aborted; await pause(origin.clock, versionsIntervalMs, { signal })) {
     await reviewVersions(chain, cuts, known).catch((error: unknown) => {
       const level = isKommanderError(error) ? 'debug' : 'error';

@@ -64,3 +64,27 @@ test('a shipper without a replica of a partition learns of its switch (slow)', a
   const [machine] = (await cluster.drive(cluster.node('b').upgradeStatus())).machines ?? [];
   assert.equal(machine?.backupNeededVersion, 1);
 });
+
+// A rolling deployment both switches the version and restarts the shipper.
+test('a shipper that takes over renews an outdated snapshot right after its first cut (slow)', async () => {
+  let uploadCount = 0;
+  let stalled: Promise<void> | undefined;
+  const to = memoryStore((call, _moment, name) => {
+    if (call !== 'putIfAbsent' || !name.includes('-p1-')) return undefined;
+    uploadCount += 1;
+    return stalled;
+  });
+  await using cluster = await countedCluster({ settings: { tickMs: 100, backup: { to } } });
+  await cluster.run(3_000);
+  stalled = new Promise(() => {});
+  await deploy(cluster, v2);
+  await cluster.makeLeader('a', 0);
+  await cluster.run(5_000);
+  assert.deepEqual(await versionsIn(to), [{ machine: 'stateMachine', oldest: 1, newest: 2 }]);
+  [uploadCount, stalled] = [0, undefined];
+  await cluster.makeLeader('b', 0);
+  await cluster.run(1_000);
+  assert.ok(uploadCount > 0, 'the upload has begun');
+  await cluster.run(3_000);
+  assert.deepEqual(await versionsIn(to), [{ machine: 'stateMachine', oldest: 2, newest: 2 }]);
+});
