@@ -33,10 +33,10 @@ function clusterWith(settings: Partial<NodeOptions>, nodes = 1): NodeCluster {
 }
 
 /** One node, whose machine has snapshots of this size. */
-function clusterOfState(byteCount: number, partitions = 1) {
+function clusterOfState(byteCount: number, partitions = 1, more: Partial<NodeOptions> = {}) {
   const snapshot = mock.fn(() => new Uint8Array(byteCount));
   const machine = () => ({ apply() {}, restore() {}, snapshot });
-  const settings = { trailingEntries: 0 };
+  const settings = { trailingEntries: 0, ...more };
   return { cluster: nodeCluster({ nodes: 1, partitions, machine, settings }), snapshot };
 }
 
@@ -108,6 +108,47 @@ test('a log is shortened too if only a database lacks space', async () => {
   const { storeHome } = must(cluster.seat('a').layers, 'the node is open').settings;
   storeHome.onTrouble?.(2, { kind: 'full', message: 'the database has no space' });
   await cluster.until(() => hasWrittenBase(cluster), 'the log is shortened', 5 * electionMs);
+});
+
+for (const [what, stateBytes] of [
+  ['is given up', 100 * entryBytes],
+  ['is stored', 3 * entryBytes],
+] as const)
+  test(`small writes beside a full database do not repeat a snapshot that ${what}`, async () => {
+    // The sizes of entries are known to a sixteenth of `trailingBytes`.
+    const { cluster: opened, snapshot } = clusterOfState(stateBytes, 2, { trailingBytes: 1_024 });
+    await using cluster = opened;
+    await cluster.openAll();
+    const node = cluster.node(await cluster.leader());
+    const write = (byteCount: number) =>
+      cluster.drive(node.replicate(1, 'put', new Uint8Array(byteCount)));
+    await write(4 * entryBytes);
+    const { storeHome } = must(cluster.seat('a').layers, 'the node is open').settings;
+    storeHome.onTrouble?.(2, { kind: 'full', message: 'the database has no space' });
+    await cluster.until(() => snapshot.mock.callCount() > 0, 'the first attempt', 20 * electionMs);
+    for (let count = 0; count < 6; count++) {
+      await write(1);
+      await cluster.run(5 * electionMs);
+    }
+    assert.equal(snapshot.mock.callCount(), 1);
+    await write(6 * entryBytes);
+    await cluster.run(electionMs);
+    assert.equal(snapshot.mock.callCount(), 2, 'a log that has grown enough gets another');
+  });
+
+test('a small state beside a full database is not written at every write', async () => {
+  const { cluster: opened, snapshot } = clusterOfState(1, 2);
+  await using cluster = opened;
+  await cluster.openAll();
+  const node = cluster.node(await cluster.leader());
+  await cluster.run(10 * electionMs);
+  const { storeHome } = must(cluster.seat('a').layers, 'the node is open').settings;
+  storeHome.onTrouble?.(2, { kind: 'full', message: 'the database has no space' });
+  for (let count = 0; count < 15; count++) {
+    await cluster.drive(node.replicate(1, 'put', new Uint8Array(entryBytes)));
+    await cluster.run(electionMs);
+  }
+  assert.equal(snapshot.mock.callCount(), 2);
 });
 
 test('a held log gets its checkpoint only when the hold ends', async () => {

@@ -41,7 +41,9 @@ export function checkpointWhileFull(replicas: Replicas): void {
       continue;
     const { checkpoints, applyState } = partition;
     const index = applyState.lastApplied;
-    checkpoints.lastAttemptWhileFull = { index, retryAtMs: retryAtMs(replicas), freeBytes };
+    const logBytes = compactedBytesOf(replicas, partition);
+    const attempt = { index, retryAtMs: retryAtMs(replicas), freeBytes, logBytes };
+    checkpoints.lastAttemptWhileFull = attempt;
     const end = (): void => {
       checkpoints.isTaking = false;
     };
@@ -76,6 +78,7 @@ function planCheckpoints(replicas: Replicas, freeBytes: number): void {
     if (partition.id === 0) continue;
     const bytes = compactedBytesOf(replicas, partition);
     if (bytes <= 0 || !mayAttempt(replicas, partition, freeBytes)) continue;
+    if (!isDiskFull(replicas) && !isWorthRepeating(replicas, partition, bytes)) continue;
     gains.set(partition, bytes);
     gainedBytes += bytes;
   }
@@ -124,6 +127,20 @@ function mayAttempt(replicas: Replicas, partition: Partition, freeBytes: number)
   if (hasLastingStore(replicas, partition)) return true;
   // The same state would not fit into the same space.
   return freeBytes > last.freeBytes || freeBytes === Number.POSITIVE_INFINITY;
+}
+
+/**
+ * While only a database lacks space, writes go on, and each would be a reason for another snapshot.
+ * So the work of all attempts must stay in proportion to the entries that they remove.
+ */
+function isWorthRepeating(replicas: Replicas, partition: Partition, logBytes: number): boolean {
+  const last = partition.checkpoints.lastAttemptWhileFull;
+  const { baseIndex } = partition.storage;
+  // After an ordinary checkpoint, this counts as the first attempt.
+  if (last === undefined || last.index < baseIndex) return true;
+  if (nowMs(replicas) < last.retryAtMs) return false;
+  const wasGivenUp = last.index > baseIndex && !hasLastingStore(replicas, partition);
+  return logBytes > (wasGivenUp ? 2 * last.logBytes : checkpointBytesOf(replicas, partition));
 }
 
 /** Whether the replica is sound and idle. Splits and merges take snapshots in their own order. */

@@ -180,10 +180,17 @@ export interface CheckpointCounts {
   isProposed: boolean;
   /** Earliest time of the next attempt, on the monotonic clock. */
   notBeforeMs: number;
-  /** The last checkpoint that this replica has begun by itself, and the free space then. */
-  lastAttemptWhileFull:
-    | { readonly index: LogIndex; readonly retryAtMs: number; readonly freeBytes: number }
-    | undefined;
+  /** The last checkpoint that this replica has begun by itself. */
+  lastAttemptWhileFull: AttemptWhileFull | undefined;
+}
+
+interface AttemptWhileFull {
+  readonly index: LogIndex;
+  readonly retryAtMs: number;
+  /** The free space at that time. */
+  readonly freeBytes: number;
+  /** The size of the entries that it was to remove. */
+  readonly logBytes: number;
 }
 
 export function newCheckpointCounts(baseIndex: LogIndex): CheckpointCounts {
