@@ -340,6 +340,17 @@ test('the logs that the partitions of a node keep add up, although each would fi
   await tryAll();
 });
 
+test('what other partitions only might need refuses no migration', async (t) => {
+  await using few = await filled({ migrate: "UPDATE pages SET url = '' WHERE rowid < 99" });
+  await using many = await filled({ migrate: 'INSERT INTO pages SELECT url FROM pages' });
+  const { home } = instanceOf(few.machine) ?? {};
+  Object.assign(instanceOf(many.machine) ?? {}, { home, partitionId: 2 });
+  // The first has room without a count. The second takes 24 MiB, and the log store keeps 8 free.
+  setFree(t, 36);
+  await few.machine.tryVersion(2);
+  await many.machine.tryVersion(2);
+});
+
 test('the copy of a dry run has no rollback journal', async (t) => {
   const directory = mkdtempSync(join(root, 'replica-'));
   await using replica = await filled(

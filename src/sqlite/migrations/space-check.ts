@@ -112,12 +112,11 @@ export class SpaceCheck {
     yield { sql: 'SELECT 1', subject, problemOf };
     const mostBytes = frameBytesOf(pageBytes) * (live.count + growthBytes / pageBytes);
     const most = needFor(mostBytes);
-    // Each partition keeps its grown log. Unless its pages are counted, it is held to the most that
-    // this can be, so it goes uncounted only if all partitions could take as much.
+    // Each partition keeps its grown log, so it goes uncounted only if all could take as much. It
+    // then records the least that it needs, since a guess must not refuse another partition.
     const sharesBytes =
       addedBytes >= 0 ? (this.#storeCount - 1) * (most.keptBytes - growthBytes) : 0;
-    if (totalOf(most) + sharesBytes <= freeBytes) need = { ...need, keptBytes: most.keptBytes };
-    else {
+    if (totalOf(most) + sharesBytes > freeBytes) {
       if (isCopy) return;
       yield { sql: 'PRAGMA cache_size = 1', subject, problemOf };
       const cachedCountMax = Math.min(after.count, (1_024 * remoteLimits.cacheKib) / pageBytes);
