@@ -7,6 +7,7 @@ import { type CommandContext, command, defineMachine, query } from '../../../src
 import { liveLimits } from '../../../src/node/api/services/events/live.ts';
 import { watchTimes } from '../../../src/node/api/services/events/watches.ts';
 import { keptLength } from '../../../src/services/service/changes.ts';
+import { queryTimedOut } from '../../../src/services/service/query-errors.ts';
 import { sqlite } from '../../../src/sqlite/index.ts';
 import { follow, keys } from '../../support/counters.ts';
 import { electionMs, type NodeClusterOptions, nodeCluster } from '../../support/node-cluster.ts';
@@ -336,4 +337,35 @@ test('a query that takes longer than a usual call, and reports nothing, is answe
   await cluster.add('key');
   await cluster.until(() => live.items.length > 1, 'the next one', 8 * proposalTimeoutMs);
   assert.equal(machine.runs.count, 3);
+});
+
+test('a slow query that can be stopped is repeated once, and only briefly (slow)', async () => {
+  const machine = countsOf();
+  const proposalTimeoutMs = 1_000;
+  const queryMs = 8 * proposalTimeoutMs;
+  const runsMs: number[] = [];
+  const slow = () => {
+    const replica = machine();
+    const query = replica.query?.bind(replica);
+    return Object.assign(replica, {
+      async query(request: Uint8Array, limits: { readonly deadlineMs: number }) {
+        const runCount = machine.runs.count;
+        const answer = await query?.(request);
+        if (machine.runs.count === runCount) return answer;
+        const runMs = Math.min(queryMs, limits.deadlineMs - cluster.time.monotonicMs());
+        runsMs.push(Math.round(runMs));
+        await sleep(cluster.time, runMs);
+        if (runMs < queryMs) throw queryTimedOut({ partitionId: 1, name: 'one' });
+        return answer;
+      },
+    });
+  };
+  const settings = { stateMachine: slow, proposalTimeoutMs };
+  await using cluster = await opened({ nodes: 4, settings }, machine);
+  const removal = [{ kind: 'remove', nodeId: 'd' }] as const;
+  await cluster.drive(cluster.node('a').changeMembership(1, removal));
+  runsMs.length = 0;
+  const live = follow(cluster.on('d').one.live('key'));
+  await cluster.until(() => live.items.length > 0, 'the answer', 9 * proposalTimeoutMs);
+  assert.deepEqual(runsMs, [queryMs, proposalTimeoutMs]);
 });

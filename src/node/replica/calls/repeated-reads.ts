@@ -1,10 +1,12 @@
 // Keeps a lost message from delaying a read for as long as its query may run. A slow query cannot
 // be told from a lost answer, because a query in memory reports nothing while it runs. So the first
 // request is never given up: further ones are sent beside it, and the first answer counts.
+// Those may run only briefly, since a slow query takes one of the few readers of its node.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { onAbort } from '../../../base/on-abort.ts';
 import { timerMsMax } from '../../../base/option-table.ts';
+import { isQueryError } from '../../../services/service/query-errors.ts';
 import { limitsIn } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { RoutedRead } from './requests.ts';
@@ -39,12 +41,15 @@ export async function askUntilAnswered<Answer>(
   function repeat(): void {
     [isRepeated, pauseMs] = [true, pauseFactor * pauseMs];
     repeatIn(pauseMs);
-    ask({ ...first, deadlineMs: limitsIn(replicas).deadlineMs }).then(resolve, onFailure);
+    const work = { ...read.work, timeoutMs: Math.min(overdueMs, read.work?.timeoutMs ?? 0) };
+    ask({ ...first, work, deadlineMs: limitsIn(replicas).deadlineMs }).then(resolve, onFailure);
   }
   function onFailure(error: unknown): void {
     // The partition may be gone, so the caller must choose one again.
     if (isKommanderError(error, 'NO_LEADER') || isKommanderError(error, 'PARTITION_MOVED'))
       return reject(error);
+    // The query is slow, which explains the silence.
+    if (isQueryError(error) && error.code === 'READ_TIMEOUT') return timer.cancel();
     // A request that has failed runs nothing, so the next one need not wait long.
     pauseMs = overdueMs;
     repeatIn(overdueMs);
