@@ -6,13 +6,18 @@
 import { isKommanderError } from '../../../base/errors.ts';
 import { onAbort } from '../../../base/on-abort.ts';
 import { timerMsMax } from '../../../base/option-table.ts';
-import { isQueryError } from '../../../services/service/query-errors.ts';
 import { limitsIn } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { RoutedRead } from './requests.ts';
 
 /** Each silent request may be running a slow query, so the pause after it grows by this factor. */
 const pauseFactor = 3;
+
+interface Asking<Answer> {
+  readonly ask: (read: RoutedRead) => Promise<Answer>;
+  /** Whether the error says that the query has run, and has reached its time limit. */
+  readonly isStoppedQuery: (error: unknown) => boolean;
+}
 
 /**
  * It ends with the first request at the latest.
@@ -21,7 +26,7 @@ const pauseFactor = 3;
 export async function askUntilAnswered<Answer>(
   replicas: Replicas,
   read: RoutedRead,
-  ask: (read: RoutedRead) => Promise<Answer>,
+  { ask, isStoppedQuery }: Asking<Answer>,
 ): Promise<Answer> {
   const { clock, proposalTimeoutMs } = replicas.settings;
   const ending = new AbortController();
@@ -49,7 +54,7 @@ export async function askUntilAnswered<Answer>(
     if (isKommanderError(error, 'NO_LEADER') || isKommanderError(error, 'PARTITION_MOVED'))
       return reject(error);
     // The query is slow, which explains the silence.
-    if (isQueryError(error) && error.code === 'READ_TIMEOUT') return timer.cancel();
+    if (isStoppedQuery(error)) return timer.cancel();
     // A request that has failed runs nothing, so the next one need not wait long.
     pauseMs = overdueMs;
     repeatIn(overdueMs);
