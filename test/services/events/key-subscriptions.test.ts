@@ -2,7 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 import type { SubscribeOptions } from '../../../src/index.ts';
+import { Journals } from '../../../src/node/api/services/events/journals.ts';
 import { pagesPerTurnMax } from '../../../src/node/api/services/events/live-records.ts';
 import { JournalList } from '../../../src/services/memory/journal-list.ts';
 import { counted, countersOf, follow, keys, opened, tally } from '../../support/counters.ts';
@@ -157,4 +159,27 @@ test('subscriptions that catch up take turns, and each reads past other keys in 
   await cluster.drive(Promise.all(readers.map((key) => add(key))));
   await cluster.until(() => followed.every(({ items }) => items.length > 1), 'their next events');
   assert.deepEqual(new Set(pageCounts.values()), new Set([1]));
+});
+
+test('subscriptions that resume begin in groups, and those from now begin at once (slow)', async (t) => {
+  const roomy = countersOf({ keptBytes: 2 ** 24 });
+  await using cluster = await opened(roomy, { nodes: 1 });
+  const node = cluster.node('a');
+  const first = follow(node.subscribe(roomy));
+  await cluster.drive(node.service(roomy).add('first'));
+  await cluster.until(() => first.items.length > 0, 'a cursor');
+  const readers = Array.from({ length: 10 * pagesPerTurnMax }, (_, at) => `reader ${at}`);
+  const reads = t.mock.method(Journals.prototype, 'read');
+  /** How many of the readers have asked for their positions before the next turn. */
+  async function begunCount(options: object): Promise<number> {
+    reads.mock.resetCalls();
+    for (const key of readers) follow(node.subscribe(roomy, { key, ...options }));
+    await setImmediate();
+    const count = reads.mock.callCount();
+    await cluster.run(100);
+    return count;
+  }
+  for (const options of [{ after: first.items[0]?.cursor, from: 'now' }, { from: 'oldest' }, {}])
+    assert.ok((await begunCount(options)) <= pagesPerTurnMax);
+  assert.equal(await begunCount({ from: 'now' }), readers.length);
 });

@@ -84,6 +84,7 @@ async function* readItems(
       : pagesOfOneKey(shared, { access, key, onWait });
   };
   try {
+    if (mayBeginLater(settings)) await turnForPage(access, false);
     await beginSubscription(subscription, { needsUpgrade: false });
     if (settings.state !== undefined) yield* stateItems(subscription, settings.state);
     if ((settings.consumer ?? settings.hold) === undefined)
@@ -92,6 +93,12 @@ async function* readItems(
   } finally {
     alarms.close();
   }
+}
+
+/** Whether a subscription without a name gets the same records if it begins some turns later. */
+function mayBeginLater({ consumer, hold, from, cursor }: SubscriptionSettings): boolean {
+  if ((consumer ?? hold) !== undefined) return false;
+  return from !== 'now' || cursor.positions.some(({ value }) => value > 0);
 }
 
 /** The service as if its only partition had only the hash of this key. */
