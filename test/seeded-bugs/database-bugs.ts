@@ -25,7 +25,7 @@ export const databaseBugs: readonly SeededBug[] = [
     profile: 'pauses',
     model: 'databases',
     seed: 3,
-    places: [{ function: 'reload', beside: 'keepResult', change: { without: 'forgetTally' } }],
+    places: [{ function: 'reload', beside: 'keepResult', change: { without: 'noteRolledBack' } }],
   },
   {
     id: 'full-disk-loses-answered-entries',
