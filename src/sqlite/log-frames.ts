@@ -14,6 +14,11 @@ import { tryWithWriteLock } from './write-lock.ts';
 const header = { byteLength: 32, magic: 0x377f_0682, pageBytesAt: 8, saltAt: 16 } as const;
 const frameHeader = { byteLength: 24, pageCountAt: 4, saltAt: 8 } as const;
 
+/** The space that a page takes in the log. */
+export function frameBytesOf(pageBytes: number): number {
+  return frameHeader.byteLength + pageBytes;
+}
+
 /** The last commit in a log. */
 interface LastCommit {
   /** No byte at or after this offset is committed. */
@@ -34,7 +39,7 @@ export function lastCommitIn(descriptor: number, fromOffset = 0): LastCommit {
   // The lowest bit of the magic number gives the byte order of the checksums.
   const isKnown = size >= header.byteLength && (bytes.readUInt32BE(0) & ~1) === header.magic;
   if (!isKnown) return { endOffset: size, pageCount: undefined };
-  const frameBytes = frameHeader.byteLength + bytes.readUInt32BE(header.pageBytesAt);
+  const frameBytes = frameBytesOf(bytes.readUInt32BE(header.pageBytesAt));
   const salt = bytes.readBigUInt64BE(header.saltAt);
   const skippedCount = Math.floor(Math.max(0, fromOffset - header.byteLength) / frameBytes);
   const firstOffset = header.byteLength + skippedCount * frameBytes;

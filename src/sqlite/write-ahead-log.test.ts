@@ -79,6 +79,14 @@ function spill({ raw }: Connection): void {
   raw.exec('PRAGMA cache_size = 1; BEGIN IMMEDIATE; INSERT INTO t VALUES (randomblob(1000000))');
 }
 
+/** Another program commits a large transaction, and keeps its connection open. */
+function commitFromOutside(t: TestContext, files: Files): void {
+  const other = new Connection(files.path);
+  t.after(() => other.close());
+  spill(other);
+  other.raw.exec('COMMIT');
+}
+
 /** From now on, no checkpoint finds space. */
 function refuseCheckpoints(t: TestContext, { disk }: Files): void {
   t.mock.method(disk, 'run', () => Promise.reject(fullError('no space')));
@@ -107,10 +115,7 @@ test('the space of a transaction that was rolled back is freed without a checkpo
 test('a rollback keeps what another program has committed since the last own commit', async (t) => {
   const { log, files, connection } = await checkpointed(t, 0);
   refuseCheckpoints(t, files);
-  const other = new Connection(files.path);
-  t.after(() => other.close());
-  spill(other);
-  other.raw.exec('COMMIT');
+  commitFromOutside(t, files);
   const { size } = statSync(`${files.path}-wal`);
   spill(connection);
   connection.raw.exec('ROLLBACK');
@@ -122,10 +127,7 @@ test('a rollback keeps what another program has committed since the last own com
 test('a rollback keeps the commits behind a frame that has no salt', async (t) => {
   const { log, files, connection } = await checkpointed(t, 0);
   refuseCheckpoints(t, files);
-  const other = new Connection(files.path);
-  t.after(() => other.close());
-  spill(other);
-  other.raw.exec('COMMIT');
+  commitFromOutside(t, files);
   const descriptor = fs.openSync(`${files.path}-wal`, 'r+');
   fs.writeSync(descriptor, new Uint8Array(16), 0, 16, 32 + 100 * (24 + 4_096) + 8);
   fs.closeSync(descriptor);

@@ -130,7 +130,7 @@ export class WriteAheadLog {
     this.pageBytes = this.pragma('page_size');
     this.#logDescriptor = openSync(`${files.path}-wal`, 'r+');
     this.#fileDescriptor = openSync(files.path, 'r+');
-    this.#keptBytes = fstatSync(this.#logDescriptor).size;
+    this.#keptBytes = this.#logBytes();
   }
 
   /** Tells long work to end, because `close` waits for it. */
@@ -158,7 +158,7 @@ export class WriteAheadLog {
   }
 
   usedBytes(): number {
-    return (this.pragma('page_count') - this.pragma('freelist_count')) * this.pragma('page_size');
+    return (this.pragma('page_count') - this.pragma('freelist_count')) * this.pageBytes;
   }
 
   /**
@@ -508,7 +508,7 @@ export class WriteAheadLog {
         if (!isLocked(error)) throw error;
         return this.#runPassiveCheckpoint([]);
       });
-      const { size } = fstatSync(this.#logDescriptor);
+      const size = this.#logBytes();
       this.#keptBytes = Math.min(this.#keptBytes, size);
       const hasAllCommits = busy === 0 && log === checkpointed;
       this.#checkpointDueBytes =
@@ -560,7 +560,7 @@ export class WriteAheadLog {
     if (this.#pinnedConnection?.isTransaction === true) this.#pinnedConnection.exec('COMMIT');
   }
 
-  /** Waits for exclusive use, which checkpoints and snapshots take in turn. @returns its end */
+  /** Waits until no checkpoint or snapshot has the lock. @returns the function that unlocks it */
   async #acquireLock(): Promise<() => void> {
     const before = this.#lockQueue;
     const { promise, resolve } = Promise.withResolvers<void>();

@@ -33,20 +33,19 @@ export function isWriteLocked({ raw }: Connection): boolean {
   }
 }
 
-/** Runs `work` under the write lock, unless that cannot be had at once. @returns whether it ran */
-export function tryWithWriteLock({ raw }: Connection, work: () => void): boolean {
-  if (!raw.isOpen || raw.isTransaction) return false;
+/** Runs `work` under the write lock, unless that cannot be had at once. */
+export function tryWithWriteLock({ raw }: Connection, work: () => void): void {
+  if (!raw.isOpen || raw.isTransaction) return;
   try {
     raw.exec('PRAGMA busy_timeout = 0; BEGIN IMMEDIATE');
   } catch {
     // Whoever writes next gets any other error than a lock too, and knows what to do about it.
-    return false;
+    return;
   } finally {
     raw.exec(`PRAGMA busy_timeout = ${lockLimits.busyMs}`);
   }
   try {
     work();
-    return true;
   } finally {
     raw.exec('ROLLBACK');
   }

@@ -4,6 +4,7 @@
 // and timer. Those invariants that are cheap to check are also asserted in production, by the code
 // that changes the data.
 
+import { isDeepStrictEqual } from 'node:util';
 import { assert } from '../../base/assert.ts';
 import { FailureIndex } from './failure-index.ts';
 import { JournalTally, type RecordKind, recordBytes } from './journal-tally.ts';
@@ -70,18 +71,17 @@ function checkJournal({ header: { marks, timeMs }, journal }: CheckedStore): voi
   }
   for (const kind of Object.keys(counted.bytes) as RecordKind[]) {
     assert(counted.bytes[kind] === tally.bytes[kind], 'Invariant: the tally counts each kind');
-    assert(isSame(counted.blocks[kind], tally.blocks[kind]), 'Invariant: the tally counts blocks');
+    assert(
+      isDeepStrictEqual(counted.blocks[kind], tally.blocks[kind]),
+      'Invariant: the tally counts blocks',
+    );
   }
   assert(counted.byteCount === journal.byteCount, 'Invariant: the journal counts its bytes');
   assert(counted.messageCount === tally.messageCount, 'Invariant: the tally counts messages');
   assert(
-    isSame(counted.failedCounts, tally.failedCounts),
+    isDeepStrictEqual(counted.failedCounts, tally.failedCounts),
     'Invariant: the tally counts the failed events of each consumer',
   );
-}
-
-function isSame<Key>(one: ReadonlyMap<Key, number>, other: ReadonlyMap<Key, number>): boolean {
-  return one.size === other.size && [...one].every(([key, sum]) => other.get(key) === sum);
 }
 
 function checkTimers({ timers }: CheckedStore): void {

@@ -7,6 +7,7 @@
 // them, so the owner of their key has them too. In SQLite, a table with keys begins empty.
 
 import { assert } from '../../base/assert.ts';
+import { hashEnd } from '../../cluster/hash-ranges.ts';
 import { type KeyRange, type StrandedRows, strandedText } from '../../ports/state-machine.ts';
 import { Hash } from '../data/hash.ts';
 import type { Instance } from '../instance.ts';
@@ -20,7 +21,7 @@ const hash = new Hash();
 
 /** Whether a partition with this range can have stranded rows. One without a range has no keys. */
 export function isPartial(range: KeyRange | undefined): range is KeyRange {
-  return range !== undefined && range.endHash - range.fromHash < 2 ** 32;
+  return range !== undefined && range.endHash - range.fromHash < hashEnd;
 }
 
 /** Lists the rows of a service's initial state. It is called only if some row is out of range. */

@@ -11,6 +11,7 @@ import { assert } from '../../base/assert.ts';
 import { sizeText } from '../../base/wording.ts';
 import type { SwitchNeed } from '../../services/instance.ts';
 import { freeBytesOf } from '../files.ts';
+import { frameBytesOf } from '../log-frames.ts';
 import type { Check } from '../migration-stages.ts';
 import type { OpenDatabase } from '../open-database.ts';
 import { libraryPrefix } from '../sql.ts';
@@ -156,11 +157,6 @@ function readPages(note: (pages: Pages) => void): Check {
     return undefined;
   };
   return { sql: pagesSql, subject, problemOf };
-}
-
-/** In the write-ahead log, each page has a header. */
-function frameBytesOf(pageBytes: number): number {
-  return pageBytes + 24;
 }
 
 function shortageText(neededBytes: number, freeBytes: number): string {

@@ -1,26 +1,26 @@
 // The finding about rows that lie in a partition which does not own their keys. No command finds
 // them, and they keep their partition from being merged.
 
-import { machineField } from '../../../cluster/partition-map.ts';
 import { strandedText } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { currentCount, machineNameOf, strandedAdvice } from '../../replica/index.ts';
+import { currentCount, strandedAdvice } from '../../replica/index.ts';
 import type { Finding } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import type { Facts, StrandedReport } from './facts.ts';
+import { serviceNameOf } from './service-report.ts';
 
 /** The most partitions that one node reports. The others follow when those are repaired. */
 export const strandedReportsMax = 100;
 
 /** What this node's replicas had when they were last counted. */
-export function strandedReports({ replicas, cluster }: Api): StrandedReport[] {
+export function strandedReports(api: Api): StrandedReport[] {
+  const { replicas, cluster } = api;
   const reports = [...replicas.partitions.values()].flatMap((partition) => {
     const { id: partitionId } = partition;
     const { tables = [], index = 0 } = currentCount(partition) ?? {};
     if (tables.length === 0 || !cluster.map.entries.has(partitionId)) return [];
     if (partition.stopError !== undefined || partition.keyRange.applied.isEmptied) return [];
-    const { machine = machineNameOf(replicas, partition) } = machineField(cluster.map, partitionId);
-    return { partitionId, machine, index, tables };
+    return { partitionId, machine: serviceNameOf(api, partition), index, tables };
   });
   return reports.slice(0, strandedReportsMax);
 }

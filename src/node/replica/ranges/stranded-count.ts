@@ -15,7 +15,6 @@ import {
 } from '../../../base/codec.ts';
 import { messageOf } from '../../../base/thrown.ts';
 import { waitAtMost } from '../../../base/wait-unless.ts';
-import { keyRange } from '../../../cluster/hash-ranges.ts';
 import { partitionBusy } from '../../../cluster/map-commands.ts';
 import type { StrandedRows } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -132,9 +131,9 @@ function countStranded(replicas: Replicas, partition: Partition): Promise<void> 
   const { id, machine, versionState, applyState, keyRange: ranging } = partition;
   assert(versionState !== undefined, 'only a service is counted');
   const count = async (): Promise<void> => {
-    const hashes = ownRangeOf(replicas, partition);
+    const own = ownRangeOf(replicas, partition);
     const hasState = hasReplica(partition) && !ranging.applied.isEmptied;
-    if (hashes === undefined || !hasState || partition.stopError || isRestoring(applyState)) return;
+    if (own === undefined || !hasState || partition.stopError || isRestoring(applyState)) return;
     const [version, rangeVersion] = [versionState.facts.version, ranging.applied.version];
     const [index, beganMs] = [applyState.lastApplied, nowMs(replicas)];
     const isOvertaken = (): boolean =>
@@ -142,8 +141,7 @@ function countStranded(replicas: Replicas, partition: Partition): Promise<void> 
       ranging.applied.version !== rangeVersion ||
       versionState.facts.version !== version;
     try {
-      const range = hashes.hashes && keyRange(hashes.hashes, replicas.cluster.map.keyRouting);
-      const found = (range && (await machine?._strandedRows?.(range))) ?? [];
+      const found = (own.range && (await machine?._strandedRows?.(own.range))) ?? [];
       if (isOvertaken()) return;
       const tables = found
         .toSorted((one, other) => other.count - one.count)

@@ -11,7 +11,6 @@
 import { flag, record, whole } from '../../../../base/codec.ts';
 import { isKommanderError } from '../../../../base/errors.ts';
 import { messageOf } from '../../../../base/thrown.ts';
-import { keyRange } from '../../../../cluster/hash-ranges.ts';
 import type { PartitionId } from '../../../../ports/wal.ts';
 import { termAt } from '../../../../raft/log.ts';
 import type { LogIndex } from '../../../../raft/types.ts';
@@ -257,10 +256,9 @@ async function verdictOf(
   const own = ownRangeOf(replicas, partition);
   // Without the range, it cannot be told whether a row would be stranded.
   if (own === undefined && partition.versionState?.facts.version !== 0) return undefined;
-  const range = own?.hashes && keyRange(own.hashes, replicas.cluster.map.keyRouting);
   const { applied } = partition.keyRange;
   try {
-    await machine?.tryVersion?.(version, blocksWritesForDryRun(partition), range);
+    await machine?.tryVersion?.(version, blocksWritesForDryRun(partition), own?.range);
     return passed;
   } catch (error) {
     if (isUnusable(partition)) return passed;
