@@ -41,6 +41,7 @@ const fixedLinks: Partial<Record<FindingCause, Link>> = {
   },
   'runs-stranded': workflows,
   'run-ids-dropped': workflows,
+  'runs-dropped': workflows,
 };
 
 const serviceCauses: ReadonlySet<FindingCause> = new Set([

@@ -70,6 +70,8 @@ export interface Agenda {
   readonly _hasSweeps?: boolean;
   /** Likewise, while its leader should append the step `sweep`. */
   readonly _isSweepWanted?: boolean;
+  /** Only the workflows report this: the bytes that they can drop for a full memory, by rank. */
+  readonly _sheddableBytes?: readonly number[];
   /** Only the library's machines report this, while there are later versions than the state's. */
   readonly _migrations?: {
     /** For each of those versions, in ascending order. */
@@ -119,12 +121,17 @@ export type LeaderStep =
    * generation 13 stops at this step.
    */
   | { readonly kind: 'sweep'; readonly keyRouting: (typeof keyRoutings)[number] }
+  /** Drops half of the data of this rank in `_sheddableBytes`, within `sheddingMs`. */
+  | { readonly kind: 'shed'; readonly rank: number }
   /** A `fire` becomes this when some of its timers are skipped. See also `statementLimitStep`. */
   | { readonly kind: 'fireExcept'; readonly timers: readonly number[] };
 
 /** The steps that change what happens to a timer that throws. Each includes the one before. */
 const keepingKinds = ['keepFailedTimers', 'orderFailedTimers'] as const;
 export type KeepingKind = (typeof keepingKinds)[number];
+
+/** The work of a step `shed` is spread over this many milliseconds. Logs replay with it. */
+export const sheddingMs = 2_000;
 
 /** The most `codeIds` that an agenda has. */
 export const codeIdsMax = 16;
@@ -175,6 +182,7 @@ export const serviceStepCodec: Codec<LeaderStep> = versioned(
     keepFailedTimers: {},
     orderFailedTimers: {},
     sweep: { keyRouting: choice(keyRoutings) },
+    shed: { rank: whole },
   }),
 );
 

@@ -7,10 +7,10 @@ import type { State } from './state.ts';
 
 /**
  * The versions of `recipeMachine`. Version 2 adds timers, schedules and queue workers; version 3
- * adds cancelling, promoting, pausing and draining jobs. A partition migrates at the first command
- * that needs it.
+ * adds cancelling, promoting, pausing and draining jobs; version 4 lets suspects share a lease. A
+ * partition migrates at the first command that needs it.
  */
-export type Version = 1 | 2 | 3;
+export type Version = 1 | 2 | 3 | 4;
 
 export interface Operation<Fields = never, Result = unknown> {
   readonly kind: string;

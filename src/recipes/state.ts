@@ -39,6 +39,8 @@ export interface State {
   queuedSize?: number;
   /** The queues that hand out no jobs, also those without any. Absent before version 3. */
   pausedQueues?: Set<string>;
+  /** Suspects may share a lease (`queues/suspects.ts`). Absent before version 4. */
+  sharesSuspects?: true;
   /** The maps that have entries. Entries are in the order of their revisions. */
   readonly maps: Map<string, Map<string, StoredChange>>;
   /** Counts the changes of all maps. */
@@ -115,6 +117,10 @@ export interface StoredBatch extends Pick<Retries, 'attempts'> {
   turn: number;
   lastIds: number[];
   jobToken: number;
+  /** From version 4 on: since when the lease has had suspects without a break, if it has any. */
+  suspectsSinceMs?: number;
+  /** From version 4 on: the worker has said that it is stopping. */
+  isStopping?: true;
 }
 
 export interface Retries {
@@ -134,7 +140,7 @@ export interface StoredItem extends Partial<Retries> {
   readonly json: string;
   /** How often the item was taken. */
   readonly attempt: number;
-  /** How many of its attempts have ended with the lease of a worker. Absent if none has. */
+  /** How many of its attempts have ended with the lease of a worker that was not stopping. */
   readonly lostCount?: number;
 }
 

@@ -33,7 +33,7 @@ for (const [option, settings] of Object.entries({
     assert.equal(await cluster.drive(sequence.next()), 2);
     await cluster.run(100);
     assert.deepEqual(versionsOf(cluster), [2, 2, 2]);
-    const tooHigh = await cluster.driveFailure(cluster.node('b').requireVersion(id, 4));
+    const tooHigh = await cluster.driveFailure(cluster.node('b').requireVersion(id, 5));
     assert.equal(tooHigh.code, 'INVALID_ARGUMENT');
   });
 }

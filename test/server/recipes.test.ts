@@ -8,7 +8,7 @@ import { after, afterEach, before, test } from 'node:test';
 import { type Client, createClient } from '../../src/client/with-recipes.ts';
 import { waitingRequestsMax } from '../../src/http/limits.ts';
 import { whileWaiting } from '../../src/http/waits.ts';
-import { servedOperations } from '../../src/recipes/node/machine.ts';
+import { servedOperations } from '../../src/recipes/node/all-operations.ts';
 import { keyMapOf } from '../../src/server/keys/store/key-partitions.ts';
 import { openServer, type Server } from '../../src/server/serve/serve.ts';
 import { runCommand } from '../support/command-line.ts';

@@ -7,6 +7,7 @@ import { indexedRun } from '../../src/workflows/service/shard-runs.ts';
 import {
   isEnd,
   nameOf,
+  type RetainedRuns,
   type Run,
   runStatuses,
   type Shard,
@@ -27,19 +28,26 @@ export function checkShard(shard: Shard): void {
     assert(line.ready.size === line.counts.ready, 'a line has exactly its ready runs');
     assert(line.stuck.size === line.counts.stuck, 'a line has exactly its stuck runs');
   }
-  for (const { keys, size } of [shard.failed, shard.finished]) {
+  for (const { keys, size, largest } of listsOf(shard)) {
     const sum = runs.reduce((all, run) => (keys.has(run.key) ? all + run.size : all), 0);
     assert(size === sum, 'the size of the kept runs is the sum of theirs');
+    if (largest === undefined) continue;
+    const sizes = runs.filter(({ key }) => keys.has(key)).map((run) => run.size);
+    assert(keys.has(largest.key) && largest.size === Math.max(...sizes), 'the largest is known');
   }
+}
+
+function listsOf({ failed, finished, setAside }: Shard): RetainedRuns[] {
+  return setAside === undefined ? [failed, finished] : [failed, finished, setAside];
 }
 
 function checkRun(shard: Shard, run: Run): void {
   const { key, status, waits } = run;
   const entries = [...run.history, ...(run.arrived ?? [])];
-  const isKept = shard.failed.keys.has(key) || shard.finished.keys.has(key);
+  const listCount = listsOf(shard).filter(({ keys }) => keys.has(key)).length;
   assert(shard.leases.has(key) === (status === 'running'), 'a running run has a lease');
   assert(run.arrived === undefined || status === 'running', 'only a held run has arrivals');
-  assert(isKept === (isEnd(status) && !run.isPinned), 'an ended run is kept or pinned');
+  assert(listCount === Number(isEnd(status) && !run.isPinned), 'an ended run is kept or pinned');
   assert((run.isStopping === true) === entries.some(isStop), 'a run stops by an entry');
   assert(waits?.length !== 0, 'a run without waits has no list of them');
   for (const name of shard.lines.get(nameOf(key).workflow)?.doubted?.get(key) ?? [])

@@ -115,7 +115,7 @@ test('ids that are dropped before their time are a finding until that time', asy
   assert.equal(await findingsAfter(3_600_000), 0, 'the lifetime of that id has ended');
 });
 
-test('a run beyond the size of all kept ones displaces none, and goes first', async (t) => {
+test('a run beyond the size of all kept ones displaces none, and outlasts the next one', async (t) => {
   lower(t, limits, { keptSizeMax: 4_000 });
   const { order } = counting();
   const ids = idsOf('order', 3);
@@ -128,5 +128,5 @@ test('a run beyond the size of all kept ones displaces none, and goes first', as
   await flows.run(order, 'x'.repeat(5_000), { id: ids[1] });
   assert.deepEqual(await kept(), [0, 1]);
   await flows.run(order, '', { id: ids[2] });
-  assert.deepEqual(await kept(), [0, 2]);
+  assert.deepEqual(await kept(), [0, 1, 2]);
 });

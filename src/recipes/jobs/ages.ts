@@ -2,6 +2,9 @@
 // state, whose format must stay that of earlier releases. So each replica keeps marks outside its
 // state: samples of the queue's end position, each with its time. After a restore from a snapshot,
 // ages count from the moment at which the replica first looks at the queue.
+//
+// A suspect that a worker cannot take (`queues/suspects.ts`) is delayed again and again, and so is
+// never ready for long. Such waits are tracked on their own.
 
 import type { StoredQueue } from '../state.ts';
 import { countReady } from './store.ts';
@@ -43,6 +46,33 @@ export function noteRemoved(queue: StoredQueue, position: number): void {
 /** Undefined if no job is ready, or this replica has not looked yet. */
 export function waitingSinceMs(queue: StoredQueue): number | undefined {
   return marksOf.get(queue)?.find(({ end }) => end > queue.head)?.sinceMs;
+}
+
+/** The first and the last time of an unbroken series in which suspects were held back. */
+interface HeldBack {
+  readonly sinceMs: number;
+  readonly lastMs: number;
+}
+
+/** A worker with a free place meets them every second, so a pause this long ends the series. */
+const heldBackPauseMsMax = 10_000;
+
+const heldBackOf = new WeakMap<StoredQueue, HeldBack>();
+
+/** Called when a worker with a free place could not take a suspect. */
+export function noteHeldBack(queue: StoredQueue, nowMs: number): void {
+  heldBackOf.set(queue, { sinceMs: nowMs - heldBackMsOf(queue, nowMs), lastMs: nowMs });
+}
+
+/**
+ * For how long suspects have been held back without a break; 0 if none are.
+ * @param nowMs by default, the last time at which one was
+ */
+export function heldBackMsOf(queue: StoredQueue, nowMs?: number): number {
+  const series = heldBackOf.get(queue);
+  if (series === undefined) return 0;
+  const atMs = nowMs ?? series.lastMs;
+  return atMs - series.lastMs <= heldBackPauseMsMax ? Math.max(0, atMs - series.sinceMs) : 0;
 }
 
 /** Joins the two marks whose ages differ by the smallest share. */

@@ -64,6 +64,25 @@ export function queueFindings(queues: readonly QueueStatus[], nowMs: number): Ma
   ];
 }
 
+/** @param queues for how long each has held back suspects (`queues/suspects.ts`) */
+export function heldBackFindings(
+  queues: readonly { readonly name: string; readonly waitMs: number }[],
+): MachineFinding[] {
+  const problem = 'stalled jobs that wait for each other, because one may crash its worker';
+  return findingOf(
+    queues.filter(({ waitMs }) => waitMs >= troubleThresholds.waitMs),
+    {
+      cause: 'jobs-waiting',
+      kind: 'queue',
+      problem: [`has ${problem}`, `have ${problem}`],
+      weight: ({ waitMs }) => waitMs,
+      line: ({ waitMs }) => `such jobs have waited for ${durationText(waitMs)}`,
+      nextStep:
+        'Find out why workers have died without `stop()`. Each further worker runs at least one more of these jobs. Jobs with more `attempts` run side by side after more losses.',
+    },
+  );
+}
+
 export function fullnessFindings(
   queues: readonly QueueStatus[],
   fullness: number,

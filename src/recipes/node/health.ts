@@ -2,7 +2,7 @@
 // the queues and schedules, not with the jobs.
 
 import type { Health } from '../../index.ts';
-import { noteReady } from '../jobs/ages.ts';
+import { heldBackMsOf, noteReady } from '../jobs/ages.ts';
 import { jobStates } from '../queues/control.ts';
 import type { QueueStatus } from '../queues/types.ts';
 import type { ScheduleStatus } from '../schedules/schedule.ts';
@@ -10,7 +10,7 @@ import { limits, type State } from '../state.ts';
 import { queueNames, queueStatus } from '../watching/lists.ts';
 import { schedulesIn } from '../watching/overview.ts';
 import { lateMsOf, scheduleStateOf, waitMsOf } from '../watching/troubles.ts';
-import { fullnessFindings, queueFindings, scheduleFindings } from './findings.ts';
+import { fullnessFindings, heldBackFindings, queueFindings, scheduleFindings } from './findings.ts';
 
 type Gauge = NonNullable<Health['gauges']>[number];
 
@@ -49,6 +49,10 @@ export function healthOf(state: State, nowMs: number): Health | undefined {
 function measureHealth(state: State, nowMs: number): Health | undefined {
   for (const queue of state.queues.values()) noteReady(queue, nowMs);
   const queues = Array.from(queueNames(state), (name) => queueStatus(state, name));
+  const heldBack = Array.from(state.queues, ([name, queue]) => ({
+    name,
+    waitMs: heldBackMsOf(queue, nowMs),
+  }));
   const schedules = schedulesIn(state);
   const fullness = (state.queuedSize ?? 0) / limits.queuedSizeMax;
   const gauges = [
@@ -61,6 +65,7 @@ function measureHealth(state: State, nowMs: number): Health | undefined {
     gauges: [...gauges, ['queue.fullness', fullness]],
     findings: [
       ...queueFindings(queues, nowMs),
+      ...heldBackFindings(heldBack),
       ...fullnessFindings(queues, fullness),
       ...scheduleFindings(schedules, nowMs),
     ],

@@ -2,7 +2,7 @@
 // locks, queues and the like write and query. The partition may be created only at its first use
 // (on demand).
 //
-// The recipes' state machine has three versions, and a partition stays in its version until a
+// The recipes' state machine has four versions, and a partition stays in its version until a
 // command needs a later one. So the link migrates the partition before it writes such a command.
 
 import {
@@ -25,7 +25,7 @@ import { falseIfQueryUnknown } from '../calls/version-check.ts';
 import { momentOf } from '../leases/moments.ts';
 import { jsonTextOf, type OperationCall, type Version } from '../operation.ts';
 import type { State } from '../state.ts';
-import { idle, type Queries, versionOf } from './machine.ts';
+import { idle, type Queries, versionOf } from './all-operations.ts';
 
 export interface NodeLink extends Link {
   readonly node: KommanderNode;

@@ -1,6 +1,6 @@
-// The "exchange", the only command that a queue worker writes. It reports the jobs that have ended
-// and takes new ones. All jobs that a worker holds (its `batch`) are under one lease, which exists
-// as long as it holds a job.
+// The "exchange", the command by which a queue worker reports the jobs that have ended and takes
+// new ones. All jobs that a worker holds (its `batch`) are under one lease, which exists as long as
+// it holds a job.
 //
 // If the answer to an exchange were lost, its jobs would stay in a lease whose holder does not know
 // of them. So the exchanges of a lease are numbered (`turn`). A worker that has no answer sends the
@@ -8,6 +8,7 @@
 
 import * as v from 'valibot';
 import { anError } from '../error-text.ts';
+import { noteHeldBack } from '../jobs/ages.ts';
 import {
   countOffered,
   dropItem,
@@ -21,7 +22,8 @@ import type { LeaseRequest } from '../leases/table.ts';
 import { addLease, aLeaseRequest, leaseOf } from '../leases/table.ts';
 import { type BackoffOptions, firstPauseMsOf, invalidArgument } from '../library.ts';
 import { aNumber, type Log, laterOperation, type Operation } from '../operation.ts';
-import type { Retries, State, StoredBatch, StoredItem } from '../state.ts';
+import type { Retries, State, StoredBatch } from '../state.ts';
+import { isSuspect, Suspects, suspectDelayMs } from './suspects.ts';
 
 /** The bounds of one exchange. */
 export const exchangeLimits = {
@@ -31,17 +33,6 @@ export const exchangeLimits = {
   lengthMax: 262_144,
   failedCountMax: 64,
 } as const;
-
-/**
- * A job that crashes its worker costs all other jobs of that lease an attempt. So a job whose
- * worker's lease has expired this often is a suspect, and a lease holds at most one suspect. An
- * innocent job that was lost this often together with a crashing one is a suspect too, so the two
- * never share a lease again. A crashing job thus wastes at most this many attempts of any other
- * job.
- */
-const suspectLostCount = 2;
-/** Milliseconds for which a suspect is delayed if the lease already holds another. */
-const suspectDelayMs = 1_000;
 
 const someIds = v.pipe(v.array(v.number()), v.maxLength(exchangeLimits.countMax));
 
@@ -114,7 +105,7 @@ function runExchange(state: State, request: WorkerExchange, log: Log): Grant | u
   if (turn > batch.turn) {
     batch.turn = turn;
     endAttempts(scope, batch, request);
-    takeItems(scope, batch, countOffered(scope) === 0 ? 0 : request.count);
+    takeItems(scope, batch, countOffered(scope) === 0 ? 0 : request.count, log.timeMs);
   }
   if (batch.items.size === 0) state.leases.delete(token);
   const jobs = batch.lastIds.map((id) => {
@@ -149,21 +140,23 @@ function endAttempts(scope: QueueScope, { items }: StoredBatch, request: WorkerE
   }
 }
 
-function takeItems(scope: QueueScope, batch: StoredBatch, count: number): void {
+function takeItems(scope: QueueScope, batch: StoredBatch, count: number, timeMs: number): void {
   batch.lastIds = [];
-  let hasSuspect: boolean | undefined;
+  const placeCount = batch.items.size + count;
+  let suspects: Suspects | undefined;
   for (let length = 0; batch.lastIds.length < count && length < exchangeLimits.lengthMax; ) {
     const item = takeItem(scope);
     if (item === undefined) break;
     length += item.json.length;
     if (isSuspect(item)) {
-      hasSuspect ??= [...batch.items.values()].some(isSuspect);
-      if (hasSuspect) {
+      suspects ??= new Suspects(batch, placeCount, scope.state.sharesSuspects && timeMs);
+      if (!suspects.admit(item)) {
         restoreItem(scope, item, suspectDelayMs);
-        // Stop here: delaying all other suspects too would let only one of them run per delay.
+        noteHeldBack(scope.queue, timeMs);
+        // If the jobs are short, delaying all other suspects too would let only one run per delay.
+        if (suspects.areShared) continue;
         break;
       }
-      hasSuspect = true;
     }
     batch.items.set(item.id, item);
     batch.lastIds.push(item.id);
@@ -172,8 +165,4 @@ function takeItems(scope: QueueScope, batch: StoredBatch, count: number): void {
   // previous holder.
   scope.state.lastToken += 1;
   batch.jobToken = scope.state.lastToken;
-}
-
-function isSuspect({ lostCount = 0 }: StoredItem): boolean {
-  return lostCount >= suspectLostCount;
 }

@@ -3,13 +3,15 @@
 // next, so a busy worker writes once for many jobs. A job costs no timer, and gets a signal of its
 // own only if its handler asks for one.
 
-import { type Context, send } from '../calls/context.ts';
+import { type Context, ignoreFailure, send } from '../calls/context.ts';
 import { waitFor } from '../calls/state-waits.ts';
 import type { HeldLease, Lease } from '../leases/lease.ts';
 import type { LeaseRequest } from '../leases/table.ts';
-import { errorText, onAbort } from '../library.ts';
+import { errorText } from '../library.ts';
 import type { Retries } from '../state.ts';
 import { exchange, exchangeLimits, type Grant, type WorkerExchange } from './exchange.ts';
+import { LeasedJob } from './leased-job.ts';
+import { stopping } from './suspects.ts';
 import type { JobHandler, RunningJob } from './types.ts';
 
 /** The state of one worker. */
@@ -35,6 +37,9 @@ interface LeaseWork extends Pick<WorkerExchange, 'done' | 'failed'> {
   readonly unstarted: number[];
   readonly lease: Lease;
   runningCount: number;
+  /** The running jobs that are not in their first attempt. */
+  repeatedCount: number;
+  hasAnnouncedStop: boolean;
 }
 
 export function nextChangeOf<Value>(worker: WorkerState<Value>): Promise<void> {
@@ -75,11 +80,20 @@ export async function workUnderLease<Value>(
   heldLease: HeldLease<Grant>,
 ): Promise<void> {
   const { lease, grant, forget } = heldLease;
-  const work: LeaseWork = { lease, done: [], failed: [], unstarted: [], runningCount: 0 };
+  const work: LeaseWork = {
+    lease,
+    done: [],
+    failed: [],
+    unstarted: [],
+    runningCount: 0,
+    repeatedCount: 0,
+    hasAnnouncedStop: false,
+  };
   const endedCount = (): number => work.done.length + work.failed.length + work.unstarted.length;
   let hasLeaseEnded = false;
   startJobs(worker, work, grant);
   for (let turn = 1; work.runningCount > 0 || (endedCount() > 0 && !hasLeaseEnded); ) {
+    if (worker.stopSignal.aborted) announceStop(worker, work);
     if (
       hasLeaseEnded ||
       (endedCount() === 0 && (freeSlotsOf(worker) === 0 || lease.signal.aborted))
@@ -105,6 +119,18 @@ export async function workUnderLease<Value>(
     hasLeaseEnded = answer === undefined;
   }
   forget();
+}
+
+/**
+ * A stop may leave handlers unfinished, which must not make their jobs suspects. It is announced at
+ * its beginning, because the process may be killed before its end. One loss makes no suspect, so
+ * first attempts need no such write.
+ */
+function announceStop<Value>({ context, request }: WorkerState<Value>, work: LeaseWork): void {
+  if (work.hasAnnouncedStop || work.repeatedCount === 0) return;
+  work.hasAnnouncedStop = true;
+  const id = { name: request.name, token: work.lease.token };
+  send(context, stopping, id, { timeoutMs: request.leaseMs }).catch(ignoreFailure);
 }
 
 /** Resolves with undefined if the lease has ended, or is given up. */
@@ -144,8 +170,10 @@ async function runJob<Value>(
 ): Promise<void> {
   const { handler } = worker;
   const { id } = job;
+  const repeatedCount = Number(job.attempt > 1);
   worker.runningCount += 1;
   work.runningCount += 1;
+  work.repeatedCount += repeatedCount;
   try {
     await handler(job);
     work.done.push(id);
@@ -156,43 +184,6 @@ async function runJob<Value>(
   LeasedJob.end(job);
   worker.runningCount -= 1;
   work.runningCount -= 1;
+  work.repeatedCount -= repeatedCount;
   noteChange(worker);
-}
-
-/** A class, because making an object with a getter of its own costs more than the rest of a job. */
-class LeasedJob<Value> implements RunningJob<Value> {
-  readonly id: number;
-  readonly attempt: number;
-  readonly value: Value;
-  readonly token: number;
-  readonly #lease: Lease;
-  #signal: AbortSignal | undefined;
-  #stopListening: (() => void) | undefined;
-  #isFinished = false;
-
-  constructor(lease: Lease, token: number, fields: readonly [number, number, Value]) {
-    [this.id, this.attempt, this.value] = fields;
-    this.token = token;
-    this.#lease = lease;
-  }
-
-  static end(job: LeasedJob<unknown>): void {
-    job.#isFinished = true;
-    job.#stopListening?.();
-  }
-
-  get isHeld(): () => boolean {
-    return () => !this.#isFinished && this.#lease.isHeld();
-  }
-
-  /** The lease's own signal would collect the listeners of all its jobs. */
-  get signal(): AbortSignal {
-    if (this.#signal !== undefined) return this.#signal;
-    const { signal } = this.#lease;
-    const jobController = new AbortController();
-    if (!this.#isFinished)
-      this.#stopListening = onAbort(signal, () => jobController.abort(signal.reason));
-    this.#signal = jobController.signal;
-    return jobController.signal;
-  }
 }

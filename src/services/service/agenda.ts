@@ -11,6 +11,7 @@ import { workflowsKey } from './commands.ts';
 import { blockingConsumerOf, isCrowdedByRefusals, isSweepWanted } from './journal.ts';
 import { isJournalUpgraded } from './journal-watermarks.ts';
 import { isBlockedByOutbox } from './messages/outgoing-messages.ts';
+import { sheddableBytesOf } from './shedding.ts';
 import { canSplit } from './store.ts';
 import { findVersion, type Version, type Versions, versionsBetween } from './versions.ts';
 
@@ -29,6 +30,7 @@ export function agendaOf(replica: Replica): Agenda {
     nextTimer &&
     (blockingConsumerOf(store, version) || isBlockedByOutbox(store, version, nextTimer.command));
   const dueMs = isTimerBlocked ? undefined : nextTimer?.dueMs;
+  const sheddableBytes = currentVersion && sheddableBytesOf(store, currentVersion);
   return {
     version: header.version,
     isPlain: header.version === 1 && versions.oldest.isPlain,
@@ -60,6 +62,7 @@ export function agendaOf(replica: Replica): Agenda {
     ...(!version.isPlain && !definition.builtIn && { journal: journalStage(replica, version) }),
     ...(header.marks.sweeps && { _hasSweeps: true }),
     ...(!definition.builtIn && isSweepWanted(store, version) && { _isSweepWanted: true }),
+    ...(sheddableBytes && { _sheddableBytes: sheddableBytes }),
     ...(currentVersion &&
       currentVersion.number < newest.number && { _migrations: migrationsOf(replica) }),
   };

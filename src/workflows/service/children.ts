@@ -20,9 +20,10 @@ import {
   sendRelease,
 } from './messages.ts';
 import { remainingEffectsOf } from './remaining-effects.ts';
+import { keep, unretainRun } from './retention.ts';
 import { hasFailedUndos, obstacleToRetry } from './retry-history.ts';
 import { cancel, newRun, remove, resume } from './run-commands.ts';
-import { type End, endRun, keep, reopen, setStatus, unretainRun } from './runs.ts';
+import { type End, endRun, reopen, setStatus } from './runs.ts';
 import { runAt } from './shard-runs.ts';
 import { isEnd, keyOf, type Run, type RunName, type Turn } from './state.ts';
 import { isSameValue } from './values.ts';

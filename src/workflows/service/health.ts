@@ -21,6 +21,9 @@ export const findingThresholds = {
   stoppingStepMs: 60_000,
 } as const;
 
+/** For how many milliseconds a finding reports that runs were dropped. */
+export const droppedReportMs = { unsettled: 7 * 86_400_000, shed: 3_600_000 } as const;
+
 /** How many workflows have metric series of their own. */
 const seriesCountMax = 100;
 /** How many workflows get a finding of each kind. */
@@ -40,7 +43,8 @@ interface Trouble {
 export function healthOf(state: Shards, { timeMs }: QueryContext): Health | undefined {
   const all = countsOf(state);
   const deadlocks = deadlocksIn(state);
-  if (all.length + deadlocks.length === 0) return undefined;
+  const dropped = [...droppedUnsettled(state, timeMs), ...droppedForMemory(state, timeMs)];
+  if (all.length + deadlocks.length + dropped.length === 0) return undefined;
   const delays = delaysOf(state, timeMs);
   const delayOf = ({ workflow }: RunCounts): number => delays.get(workflow) ?? 0;
   const slow = withSlowSteps(state, timeMs);
@@ -115,6 +119,7 @@ export function healthOf(state: Shards, { timeMs }: QueryContext): Health | unde
   ];
   return {
     findings: [
+      ...dropped,
       ...droppedIds(state, timeMs),
       ...deadlocks,
       ...troubles.flatMap((trouble) =>
@@ -185,6 +190,42 @@ function droppedIds(state: Shards, timeMs: number): Health['findings'] {
       evidence: [`the last was dropped ${agoText} ago, ${earlyText} before its time`],
       nextStep:
         'Give the busiest workflows a shorter `idLifetime`, and start runs without an id where no request can be repeated.',
+    },
+  ];
+}
+
+/** The finding about runs that were dropped although they needed an administrator. */
+function droppedUnsettled(state: Shards, timeMs: number): Health['findings'] {
+  const losses = [...state.values()]
+    .flatMap(({ lostUnsettled }) => lostUnsettled ?? [])
+    .sort((one, other) => other.atMs - one.atMs);
+  const [last] = losses;
+  if (last === undefined || timeMs - last.atMs >= droppedReportMs.unsettled) return [];
+  const count = losses.reduce((sum, each) => sum + each.count, 0);
+  const agoText = durationText(Math.max(0, timeMs - last.atMs));
+  return [
+    {
+      cause: 'runs-dropped',
+      severity: 'warning',
+      summary: 'unsettled runs were dropped, because the room for them is full',
+      evidence: [`${count} so far; the last, of the workflow "${last.workflow}", ${agoText} ago`],
+      nextStep:
+        'What they have left behind is no longer known, so look for it in the systems on which they act. `kommander runs list --unsettled` lists those that are still kept: settle them before more are dropped.',
+    },
+  ];
+}
+
+function droppedForMemory(state: Shards, timeMs: number): Health['findings'] {
+  const lastMs = Math.max(...Array.from(state.values(), ({ shedAtMs = -Infinity }) => shedAtMs));
+  if (timeMs - lastMs >= droppedReportMs.shed) return [];
+  return [
+    {
+      cause: 'runs-dropped',
+      severity: 'warning',
+      summary: "finished runs were dropped early, because a node's memory was full",
+      evidence: [`the last was dropped ${durationText(Math.max(0, timeMs - lastMs))} ago`],
+      nextStep:
+        'New data is refused each time until that has made room. Give the nodes more memory, or let steps return smaller results.',
     },
   ];
 }

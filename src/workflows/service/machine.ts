@@ -10,6 +10,7 @@ import type { Entering, Leaving } from './messages.ts';
 import { releasePlace, requestPlace } from './places.ts';
 import { ofRun, queries, timelineQuery } from './queries.ts';
 import { confirmPlace, type Recovered, recovered } from './recovery.ts';
+import { type Shedding, shed, sheddableSizesOf } from './retention.ts';
 import { cancel, freeRunId, retry, start } from './run-commands.ts';
 import { runAt, sweep, withOpenRuns } from './shard-runs.ts';
 import { relist, signal, signalOnce } from './signals.ts';
@@ -32,7 +33,10 @@ import { publishedOf } from './views.ts';
 import { answer, onTimerDue, reply } from './waits.ts';
 import { check, late, renew, review, save, take } from './worker-commands.ts';
 
-/** These carry on runs that were accepted, so an overload by other commands must not stop them. */
+/**
+ * These carry on runs that were accepted, so neither an overload by other commands nor a full
+ * memory must stop them.
+ */
 export const workerCommands = ['take', 'save', 'late', 'renew', 'review', 'relist'] as const;
 
 type Handler<Input, Result> = (state: State, input: Input, context: Context) => Result;
@@ -44,6 +48,10 @@ type Handler<Input, Result> = (state: State, input: Input, context: Context) => 
 const releaseTag: object = { [Symbol.for('kommander.workflows')]: true };
 /** After a recovery, the lost messages run again, and then this command runs in every shard. */
 const recoveryTag: object = { [Symbol.for('kommander.afterRecovery')]: 'recovered' };
+/** While a node's memory is full, this command runs in every shard. */
+const sheddingTag: object = {
+  [Symbol.for('kommander.shedding')]: { command: 'shed', sizesOf: sheddableSizesOf },
+};
 
 function commandsOf(version: number) {
   const versionInputs = version === 2 ? inputs : version3Inputs;
@@ -74,8 +82,10 @@ function commandsOf(version: number) {
   }
 
   const ofVersion4 = { relist: command(inputs.relist, inShard(relist)) };
+  const ofVersion6 = { shed: command({ key: ({ key }: Shedding) => key }, inShard(shed)) };
   const commands = {
     ...((version > 3 ? ofVersion4 : {}) as typeof ofVersion4),
+    ...((version > 5 ? ofVersion6 : {}) as typeof ofVersion6),
     start: command(inputs.start, withValues(start)),
     signal: command(inputs.signal, withRun(signal)),
     signalOnce: command(inputs.signalOnce, withRun(signalOnce)),
@@ -115,6 +125,7 @@ function definitionOf(version: number) {
   return {
     ...releaseTag,
     ...recoveryTag,
+    ...(version > 5 && sheddingTag),
     name: serviceName,
     version,
     initial: (): State => new Map(),
@@ -138,7 +149,8 @@ const firstVersion = defineMachine({ ...firstDefinition, health: healthOf, queri
 const secondVersion = defineMachine({ ...definitionOf(2), previous: firstVersion });
 const thirdVersion = defineMachine({ ...definitionOf(3), previous: secondVersion });
 const fourthVersion = defineMachine({ ...definitionOf(4), previous: thirdVersion });
-const machine = defineMachine({ ...definitionOf(serviceVersion), previous: fourthVersion });
+const fifthVersion = defineMachine({ ...definitionOf(5), previous: fourthVersion });
+const machine = defineMachine({ ...definitionOf(serviceVersion), previous: fifthVersion });
 
 /** @internal */
 type Inferred = typeof machine;

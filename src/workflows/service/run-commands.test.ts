@@ -143,8 +143,8 @@ test('the oldest ended runs give way, and failed ones only to other failed ones'
   assert.deepEqual(keptOf(flows), [first, third, fourth]);
 });
 
-test('a run beyond the size of all displaces no other, and stays until the next one ends', (t) => {
-  const flows = new WorkflowService();
+test('in version 5, a run beyond the size of all stays only until the next one ends', (t) => {
+  const flows = new WorkflowService({ version: 5 });
   flows.save(first, 'completed');
   lowerLimits(t, limits, { keptSizeMax: flows.run(first).size + 1_000 });
   flows.save(second, 'completed', [done('s', { size: 9_000 })]);

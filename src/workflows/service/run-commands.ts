@@ -6,6 +6,7 @@ import { hasEffect, isStop, noteOf, sizeOf } from './entries.ts';
 import { forgetId, recalledId } from './ids.ts';
 import type { Forcible, Retry, Start } from './inputs.ts';
 import { releaseChildren } from './messages.ts';
+import { indexUnsettled, removeRun, settleRestored } from './retention.ts';
 import {
   acceptOutdatedSignals,
   hasFailedUndos,
@@ -18,10 +19,8 @@ import {
   closeWaits,
   endRun,
   entryOf,
-  indexUnsettled,
   leaseRun,
   recordArrival,
-  removeRun,
   reopen,
   setStatus,
 } from './runs.ts';
@@ -137,7 +136,7 @@ export function retry(
 ): boolean | Refusal<'RETRY_UNSAFE', string> {
   // A refusal throws, and so settles nothing.
   const isChanged = retryOrSettle(turn, run, given);
-  return lineOf(turn.shard, run).restored?.delete(run.key) || isChanged;
+  return settleRestored(turn, run) || isChanged;
 }
 
 function retryOrSettle(

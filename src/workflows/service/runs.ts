@@ -1,13 +1,12 @@
 // The life cycle of a run. It is `ready` until a worker leases it, and then `running`. It is
 // `waiting` while it needs no worker, until one of its waits has an outcome. After its end, it is
-// retained for a while, and then evicted. Every command changes runs through these functions, which
+// retained for a while (`retention.ts`). Every command changes runs through these functions, which
 // keep the indexes of their shard up to date.
 
 import { assert, must } from '../../base/assert.ts';
 import { hasBuffers } from '../buffers.ts';
 import { kommanderProblem } from '../problems.ts';
 import { type Change, type Entry, hasEffect, isNote, isStop, noteOf, sizeOf } from './entries.ts';
-import { idLimits, noIds, rememberId } from './ids.ts';
 import {
   answerParent,
   keepingParentInformed,
@@ -15,8 +14,7 @@ import {
   releaseChildren,
   stopChildren,
 } from './messages.ts';
-import { isUnsettled } from './remaining-effects.ts';
-import { indexedRun } from './shard-runs.ts';
+import { indexUnsettled, keep, unretainRun } from './retention.ts';
 import {
   type EndStatus,
   isEnd,
@@ -24,7 +22,6 @@ import {
   limits,
   lineOf,
   nameOf,
-  type RetainedRuns,
   type Run,
   type RunStatus,
   runStatuses,
@@ -53,18 +50,6 @@ export function addRun({ runs, lines }: Shard, run: Run): void {
   lines.set(workflow, line);
   line.counts[run.status] += 1;
   runs.set(run.key, run);
-}
-
-/** Deletes a run that has ended. */
-export function removeRun(shard: Shard, run: Run): void {
-  assert(isEnd(run.status), 'only a run that has ended is removed');
-  const { counts, restored } = lineOf(shard, run);
-  restored?.delete(run.key);
-  unretainRun(shard, run);
-  shard.runs.delete(run.key);
-  counts[run.status] -= 1;
-  if (runStatuses.every((status) => counts[status] === 0))
-    shard.lines.delete(nameOf(run.key).workflow);
 }
 
 /** Moves a run between the indexes. A run that leaves `running` loses its lease. */
@@ -291,60 +276,4 @@ export function reopen(turn: Turn, run: Run): void {
   run.error = undefined;
   setStatus(turn, run, 'ready');
   indexUnsettled(turn.shard, run);
-}
-
-/** Lists a run as unsettled, or takes it off that list. */
-export function indexUnsettled(shard: Shard, run: Run): void {
-  const line = lineOf(shard, run);
-  if (!isUnsettled(run)) return void line.unsettled?.delete(run.key);
-  line.unsettled ??= new Set();
-  line.unsettled.add(run.key);
-}
-
-/**
- * Retains a run that has ended, and evicts the oldest beyond the retention limits. A pinned run (a
- * child that its parent may still undo) is exempt.
- */
-export function keep(turn: Turn, run: Run): void {
-  const { shard } = turn;
-  indexUnsettled(shard, run);
-  if (run.isPinned) return;
-  const retained = retainedRunsOf(shard, run);
-  // An oversized run (one that alone exceeds the size limit) evicts no others. It stays until the
-  // next run ends, so that its caller can ask for the result. If the previous run was oversized,
-  // evict it now.
-  if (retained.size > limits.keptSizeMax)
-    evict(turn, must([...retained.keys].at(-1), 'a run has that size'));
-  retained.keys.add(run.key);
-  retained.size += run.size;
-  const sizeMax = limits.keptSizeMax + (run.size > limits.keptSizeMax ? run.size : 0);
-  while (retained.keys.size > limits.keptCountMax || retained.size > sizeMax) {
-    const [oldest] = retained.keys;
-    evict(turn, must(oldest, 'the limits have room for one run'));
-  }
-}
-
-/**
- * Deletes a kept run, but remembers its id. The id of a child is not remembered, because only its
- * parent starts it.
- */
-function evict({ shard, context }: Turn, key: string): void {
-  const run = indexedRun(shard, key);
-  const { status, input, result, idLifetimeMs = idLimits.usualLifetimeMs } = run;
-  removeRun(shard, run);
-  if (run.parent !== undefined || !isEnd(status)) return;
-  shard.ids ??= noIds();
-  const untilMs = run.sinceMs + idLifetimeMs;
-  rememberId(shard.ids, { key, status, input, result, untilMs }, context.timeMs);
-}
-
-/** The reverse of `keep`. */
-export function unretainRun(shard: Shard, run: Run): void {
-  const retained = retainedRunsOf(shard, run);
-  if (retained.keys.delete(run.key)) retained.size -= run.size;
-  lineOf(shard, run).unsettled?.delete(run.key);
-}
-
-function retainedRunsOf(shard: Shard, { status }: Run): RetainedRuns {
-  return status === 'failed' ? shard.failed : shard.finished;
 }

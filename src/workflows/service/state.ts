@@ -15,11 +15,11 @@ export { keyOf, nameOf, type RunName, serviceName, shardKeys, shardOf } from './
 export { type Address, type EndStatus, isEnd, type RunStatus, runStatuses } from './v1/state.ts';
 
 /**
- * The present version of the service. It shares its code with versions 2 to 4, which must keep
- * computing what releases 0.5.0 to 0.7.0 do. So whatever is new depends on `Turn.version`, or on a
+ * The present version of the service. It shares its code with versions 2 to 5, which must keep
+ * computing what releases 0.5.0 to 0.11.0 do. So whatever is new depends on `Turn.version`, or on a
  * field that the earlier versions never store.
  */
-export const serviceVersion = 5;
+export const serviceVersion = 6;
 
 /** Logs are replayed with these numbers, so they change only with a new version of the service. */
 export const limits = {
@@ -41,11 +41,16 @@ export const limits = {
   /** How many timers one command cancels. Any others fire later, and find no wait. */
   cancelledTimersMax: 2_000,
   /**
-   * How many failed runs a shard keeps, and how many bytes of them. The same limits apply
-   * separately to its other finished runs.
+   * How many failed runs a shard keeps, and how many bytes of them besides the largest. The same
+   * limits apply separately to its other finished runs.
    */
   keptCountMax: 2_048,
   keptSizeMax: 4 * 1_048_576,
+  /** Likewise for the runs beyond those limits that need an administrator. */
+  unsettledCountMax: 2_048,
+  unsettledSizeMax: 16 * 1_048_576,
+  /** A full memory drops no run this soon after its end, so that its caller gets the result. */
+  keptMsMin: 10_000,
   /**
    * A run is stuck once this many workers in a row have fallen silent with it, without any progress
    * between them.
@@ -267,6 +272,8 @@ export interface Line {
 export interface RetainedRuns {
   readonly keys: Set<string>;
   size: number;
+  /** From version 6 on: the largest of these runs. Absent until it is needed. */
+  largest?: { readonly key: string; readonly size: number } | undefined;
 }
 
 /** The runs of one key of the service, and their indexes. */
@@ -285,6 +292,12 @@ export interface Shard {
   lastToken: number;
   readonly failed: RetainedRuns;
   readonly finished: RetainedRuns;
+  /** The runs for which those two had no room, and that are unsettled or were restored. */
+  setAside?: RetainedRuns;
+  /** How many runs `setAside` has had no room for, and the last of them. */
+  lostUnsettled?: { readonly count: number; readonly workflow: string; readonly atMs: number };
+  /** When a full memory has last displaced a run. */
+  shedAtMs?: number;
   readonly places: Map<string, Places>;
   /** By place: the children in its queue that have `holdingAncestors`, with these. */
   queuedChildren?: Map<string, Map<string, readonly string[]>>;
@@ -303,6 +316,9 @@ export type AnyShard = Pick<
   | 'leases'
   | 'failed'
   | 'finished'
+  | 'setAside'
+  | 'lostUnsettled'
+  | 'shedAtMs'
   | 'places'
   | 'queuedChildren'
 >;

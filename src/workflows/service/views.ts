@@ -368,8 +368,10 @@ export type Backlog = readonly [shard: string, ready: readonly string[]];
 
 /** The backlogs of one partition. */
 export function backlogsOf(state: Shards): Backlog[] {
+  const keptCountOf = ({ failed, finished, setAside }: AnyShard): number =>
+    failed.keys.size + finished.keys.size + (setAside?.keys.size ?? 0);
   return [...state]
-    .filter(([, { runs, failed, finished }]) => runs.size > failed.keys.size + finished.keys.size)
+    .filter(([, shard]) => shard.runs.size > keptCountOf(shard))
     .map(([key, { lines }]) => [
       key,
       [...lines.keys()].filter((name) => lines.get(name)?.ready.size),

@@ -15,11 +15,11 @@ import {
   type WaitOutcome,
 } from './messages.ts';
 import { targetOf } from './remaining-effects.ts';
+import { indexUnsettled } from './retention.ts';
 import {
   dropEarlyCalls,
   endWait,
   forgetEarlyCall,
-  indexUnsettled,
   notBegun,
   recordArrival,
   setStatus,

@@ -114,6 +114,8 @@ test('the status names the generation of each node, and who holds each feature b
       'admission bcde',
       'timerOrder bcde',
       'journalSweeps bcde',
+      'workflows6 bcde',
+      'stalledJobs bcde',
     ],
   );
 });
@@ -143,6 +145,8 @@ test('the status names every feature whose first use would end the way back', as
       'failedTimers',
       'timerOrder',
       'journalSweeps',
+      'workflows6',
+      'stalledJobs',
     ],
   );
 });
@@ -278,6 +282,8 @@ test('the hold of one node refuses every feature that would end the way back, un
     'failedTimers c:hold',
     'timerOrder c:hold',
     'journalSweeps c:hold',
+    'workflows6 c:hold',
+    'stalledJobs c:hold',
   ]);
   assert.deepEqual([status.wayBack.generation, status.nodes[2]?.holdGeneration], [1, 1]);
 
@@ -309,6 +315,8 @@ test('the hold of one node refuses every feature that would end the way back, un
     'failedTimers c:hold',
     'timerOrder c:hold',
     'journalSweeps c:hold',
+    'workflows6 c:hold',
+    'stalledJobs c:hold',
   ]);
 });
 

@@ -5,7 +5,8 @@
 // is also refused if the writes that already wait in the partition may fill this node's heap.
 //
 // Writes that add no data (`isFreeing`), such as deletes, always pass. The library's own entries
-// never come this way.
+// never come this way. The writes that carry on workflows may add data, but a run must end before
+// it can be dropped. So they pass as long as the full node has a reserve (`Shortage.hasReserve`).
 
 import { utf8Bytes } from '../../../base/bytes.ts';
 import { KommanderError } from '../../../base/errors.ts';
@@ -42,8 +43,16 @@ const limitTexts: Readonly<Record<MemoryLimit, string>> = {
   quota: 'has reached its quota',
 };
 
-/** @throws MEMORY_FULL */
-export function checkRoom(replicas: Replicas, partition: Partition, write: Write): void {
+/**
+ * @param mayUseReserve by default, whether the write carries on work that was accepted before
+ * @throws MEMORY_FULL
+ */
+export function checkRoom(
+  replicas: Replicas,
+  partition: Partition,
+  write: Write,
+  mayUseReserve: boolean = write.isUrgent === 'always',
+): void {
   const { memoryWatch } = replicas;
   for (const { byteLength } of write.payloads) memoryWatch.admittedBytes += entryBytes + byteLength;
   const { admittedBytes, status } = memoryWatch;
@@ -55,7 +64,7 @@ export function checkRoom(replicas: Replicas, partition: Partition, write: Write
   const mayBeShort =
     memoryWatch.shortages.size > 0 || partition.proposals.bytes >= measureAfterBytes;
   if (write.isFreeing || !mayBeShort) return;
-  const refusal = memoryRefusalOf(replicas, partition);
+  const refusal = memoryRefusalOf(replicas, partition, mayUseReserve);
   if (refusal === undefined || isDuplicate(partition, write)) return;
   if (!isFreeing(partition.machine, write)) throw refusal();
 }
@@ -78,12 +87,15 @@ function isDuplicate({ sessionTable }: Partition, { once }: Write): boolean {
 export function memoryRefusalOf(
   replicas: Replicas,
   partition: Partition,
+  mayUseReserve = false,
 ): (() => KommanderError) | undefined {
   const { shortages, status } = replicas.memoryWatch;
   if (shortages.size > 0)
-    for (const [nodeId, shortage] of shortages)
+    for (const [nodeId, shortage] of shortages) {
+      if (mayUseReserve && shortage.hasReserve) continue;
       if (needsMemoryAt(replicas, nodeId, shortage, partition))
         return () => memoryFull(nodeId, partition.id, shortage);
+    }
   const { process } = status;
   const waitingBytes = partition.proposals.bytes;
   if (process === undefined || waitingBytes < measureAfterBytes) return undefined;
@@ -91,6 +103,14 @@ export function memoryRefusalOf(
   if (growthFactor * waitingBytes < freeBytes) return undefined;
   if (!replicas.settings.memoryGuard || !holdsState(partition)) return undefined;
   return () => tooManyWaiting(replicas.settings.nodeId, partition.id, process.heapLimitBytes);
+}
+
+/** The lowest limit that a node with the partition's state has reached; undefined if none has. */
+export function exceededLimitBytesOf(replicas: Replicas, partition: Partition): number | undefined {
+  const limits = [...replicas.memoryWatch.shortages]
+    .filter(([nodeId, shortage]) => needsMemoryAt(replicas, nodeId, shortage, partition))
+    .map(([, { limitBytes }]) => limitBytes);
+  return limits.length === 0 ? undefined : Math.min(...limits);
 }
 
 /**

@@ -25,7 +25,7 @@ const slack = 0.03;
  * its memory slowly. With larger states, writes are always refused from here on, so that restarts
  * do not raise the threshold step by step.
  */
-const toleratedFullness = 1.06;
+export const toleratedFullness = 1.06;
 
 /** The fullness of a limit from which writes are refused now. Called once per measurement. */
 export function refusalThreshold(

@@ -13,8 +13,8 @@ import type { LogIndex } from '../../../raft/types.ts';
 import {
   checkUpgraded,
   featureObstacles,
+  noteBuiltInVersion,
   noteFailedTimersKept,
-  noteGatedVersion,
   noteImportsUsed,
   noteJournalSweeps,
   noteJournalUpgraded,
@@ -30,7 +30,6 @@ import { hasReplica, isUnusable, type Partition } from '../state/partition.ts';
 import type { Proposal } from '../state/proposals.ts';
 import type { VersionState } from '../state/services/steps.ts';
 import { markDirty } from '../turns.ts';
-import { ungatedVersionMax } from './switch-plan.ts';
 
 /**
  * Tells the machine which builds the cluster has numbered, asks it for its versions, and caches the
@@ -98,7 +97,7 @@ export function noteVersion(replicas: Replicas, partition: Partition, agenda: Ag
     noteFailedTimersKept(replicas.peers, agenda._ordersFailedTimers === true);
   if (agenda.isWorkflows) noteWorkflowsVersion(replicas.peers, agenda.version);
   if (agenda.hasImports === true) noteImportsUsed(replicas.peers, agenda.hasImportCycles === true);
-  if (agenda.isBuiltIn && agenda.version > ungatedVersionMax) noteGatedVersion(replicas.peers);
+  if (agenda.isBuiltIn) noteBuiltInVersion(replicas.peers, agenda.version);
   if (agenda.version === formerVersion) return;
   if (agenda.version > 0 && !agenda.isPlain) noteServicesUsed(replicas.peers);
   wakeWrites(replicas, partition);

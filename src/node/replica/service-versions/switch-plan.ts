@@ -62,12 +62,17 @@ export interface Member {
   readonly busy?: string | undefined;
 }
 
+/** A member that allows the built-in machines no version beyond `versionMax`. */
+interface VersionBlocker extends FeatureObstacle {
+  readonly versionMax: number;
+}
+
 export interface Survey {
   readonly members: readonly Member[];
   /** The members that block the feature `services`, and so any switch. */
   readonly gate: readonly FeatureObstacle[];
-  /** The members that block the versions of built-in machines beyond `ungatedVersionMax`. */
-  readonly laterGate?: readonly FeatureObstacle[];
+  /** The members that block a later version of the built-in machines, by ascending version. */
+  readonly laterGate?: readonly VersionBlocker[];
   /** The members that block the feature `builds`. */
   readonly buildGate?: readonly FeatureObstacle[];
   /** For some partitions, a version that every member has because it comes with its release. */
@@ -87,7 +92,7 @@ export interface SwitchPlan {
    * `version <= nextVersion`.
    */
   readonly nextVersion: number;
-  /** Empty if and only if the partition has `newestVersion`, or may switch to it. */
+  /** Empty if and only if the partition has the newest wanted version, or may switch to it. */
   readonly obstacles: readonly VersionObstacle[];
   /** The replicas on which the migration to `nextVersion` has yet to pass its dry run. */
   readonly awaitingDryRun: readonly NodeId[];
@@ -102,7 +107,7 @@ interface Party extends Pick<Member, 'nodeId' | 'contact' | 'busy'> {
   readonly hasReplica: boolean;
   readonly gate: FeatureObstacle['reason'] | undefined;
   /** Only for a built-in machine. */
-  readonly laterGate: FeatureObstacle['reason'] | undefined;
+  readonly laterGate: VersionBlocker | undefined;
   readonly buildGate: FeatureObstacle['reason'] | undefined;
 }
 
@@ -148,7 +153,7 @@ export function planSwitch(
   const awaitingDryRun: NodeId[] = [];
   for (const [at, { nodeId, facts, hasReplica }] of parties.entries()) {
     const [limit = newestVersion, reason, message] = limits[at] ?? [];
-    if (reason && message && Math.max(limit, version) < newestVersion)
+    if (reason && message && Math.max(limit, version) < Math.min(newestVersion, wantedVersion))
       obstacles.push({ nodeId, reason, message: `"${nodeId}" ${message}` });
     if (!hasReplica || version === 0) continue;
     const { triedVersion = 0, failure } = facts?.replica ?? {};
@@ -194,7 +199,7 @@ function partiesOf(survey: Survey, partitionId: PartitionId): Party[] {
     facts: facts?.get(partitionId),
     hasReplica: newestReport?.replicaIds.includes(replicaId) ?? true,
     gate: gate.find((obstacle) => obstacle.nodeId === nodeId)?.reason,
-    laterGate: isBuiltIn ? laterGate.find((each) => each.nodeId === nodeId)?.reason : undefined,
+    laterGate: isBuiltIn ? laterGate.find((each) => each.nodeId === nodeId) : undefined,
     buildGate: buildGate.find((each) => each.nodeId === nodeId)?.reason,
   }));
   if (!isBuiltIn) return parties;
@@ -228,33 +233,24 @@ function lowerOf(one: Limit | undefined, other: Limit | undefined): Limit | unde
   return one === undefined || (other !== undefined && other[0] < one[0]) ? other : one;
 }
 
-const gatedLimits: Readonly<Record<FeatureObstacle['reason'], Limit>> = {
-  earlierRelease: [
-    ungatedVersionMax,
-    'earlierRelease',
-    'runs an earlier release of Kommander; upgrade it',
-  ],
-  hold: [
-    ungatedVersionMax,
-    'holdGeneration',
-    'has the option holdGeneration; restart it without that option',
-  ],
-  unheard: [
-    ungatedVersionMax,
-    'down',
-    'may run an earlier release of Kommander; start it, or remove it',
-  ],
+const gateObstacles: Readonly<
+  Record<FeatureObstacle['reason'], readonly [VersionObstacle['reason'], string]>
+> = {
+  earlierRelease: ['earlierRelease', 'runs an earlier release of Kommander; upgrade it'],
+  hold: ['holdGeneration', 'has the option holdGeneration; restart it without that option'],
+  unheard: ['down', 'may run an earlier release of Kommander; start it, or remove it'],
 };
 
 /**
- * As `limitOf`, but a member in `laterGate` allows a built-in machine no version beyond
- * `ungatedVersionMax`, even while that member is down.
+ * As `limitOf`, but a member in `laterGate` allows a built-in machine no version beyond its
+ * `versionMax`, even while that member is down.
  */
 function gatedLimitOf(party: Party, version: number): Limit | undefined {
   const { facts, gate, laterGate } = party;
   if (laterGate === undefined) return limitOf(party, version);
+  const { versionMax, reason } = laterGate;
   const limit = (facts ?? gate) && limitOf(party, version);
-  return limit && limit[0] < ungatedVersionMax ? limit : gatedLimits[laterGate];
+  return limit && limit[0] < versionMax ? limit : [versionMax, ...gateObstacles[reason]];
 }
 
 /**

@@ -10,7 +10,7 @@ const writtenShareMin = 0.1;
 /**
  * Election timeouts between two checkpoints of a node that refuses writes, while deletes arrive.
  */
-const refusingElections = 5;
+export const refusingElections = 5;
 
 /** Called when a tick has measured the memory. */
 export function askForSizes(replicas: Replicas): void {

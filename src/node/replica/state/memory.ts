@@ -17,6 +17,11 @@ export interface Shortage {
   readonly partitionIds: ReadonlySet<PartitionId>;
   /** From this id on, that node may have got partitions since it listed them. */
   readonly firstNewId: PartitionId;
+  /**
+   * The node is not about to run out of memory, so work that was accepted may still add data. False
+   * if its release does not say.
+   */
+  readonly hasReserve: boolean;
   readonly lastSeenTick: number;
 }
 

@@ -62,6 +62,7 @@ export const findingCauses = [
   'runs-stranded',
   'runs-failed',
   'run-ids-dropped',
+  'runs-dropped',
   'service-unhealthy',
   'build-refused',
   'service-absent',

@@ -243,7 +243,9 @@ async function write(
   return await retry(peers, checked, retryWhenMisrouted, async () => {
     if (!isRelayCurrent(api, relay)) return undefined;
     const partition = partitionOf(replicas, recipient.partitionId);
-    checkRoom(replicas, partition, checked);
+    // Runs that were accepted wait for their calls and children, and for the answers.
+    const isOfRuns = [relay.partition, partition].some((it) => it.versionState?.facts.isWorkflows);
+    checkRoom(replicas, partition, checked, isOfRuns);
     const submit = isWrittenHere(replicas, partition) ? writeHere : writeThere;
     return await submit(replicas, partition, checked, routedVersion(replicas, partition.id));
   });

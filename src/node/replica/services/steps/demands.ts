@@ -12,8 +12,15 @@ import { nothing, record, whole } from '../../../../base/codec.ts';
 import { KommanderError } from '../../../../base/errors.ts';
 import { few } from '../../../../base/wording.ts';
 import type { PartitionId } from '../../../../ports/wal.ts';
-import { features, peerHas, type Topic, tryInquire } from '../../../peers/index.ts';
-import type { VersionObstacle } from '../../../shared/index.ts';
+import {
+  builtInFeatures,
+  features,
+  isFeatureAvailable,
+  peerHas,
+  type Topic,
+  tryInquire,
+} from '../../../peers/index.ts';
+import type { FeatureName, VersionObstacle } from '../../../shared/index.ts';
 import { ungatedVersionMax } from '../../service-versions/switch-plan.ts';
 import type { Replicas } from '../../state/context.ts';
 import type { Partition } from '../../state/partition.ts';
@@ -43,10 +50,13 @@ export function isGated({ partitions }: Replicas, { partitionId, version }: Dema
  * The error for a call that needs a gated version which some members block. Only an administrator
  * can remove these obstacles, so clients do not retry after this error.
  */
-export function gateRefusal(obstacles: readonly VersionObstacle[]): KommanderError {
+export function gateRefusal(
+  { version }: Demand,
+  obstacles: readonly VersionObstacle[],
+): KommanderError {
   const why = few(obstacles.map(({ message }) => message)).join('. ');
   return new KommanderError(
-    `${features.queues.title} are not available yet, and nothing was changed: ${why}`,
+    `${features[featureOf(version)].title} are not available yet, and nothing was changed: ${why}`,
     {
       code: 'UPGRADE_NEEDED',
       details: { peer: obstacles[0]?.nodeId ?? '' },
@@ -54,11 +64,17 @@ export function gateRefusal(obstacles: readonly VersionObstacle[]): KommanderErr
   );
 }
 
+function featureOf(version: number): FeatureName {
+  return builtInFeatures.get(version) ?? 'queues';
+}
+
 /**
  * Tells all members that a gated version is needed. A caller repeats this for as long as it waits.
  */
 export function demandVersion(replicas: Replicas, demand: Demand): void {
   const { peers } = replicas;
+  // The leader would switch as far as it can, to a version that nobody has asked for.
+  if (!isFeatureAvailable(peers, featureOf(demand.version))) return;
   noteDemand(replicas, demand);
   const call = { topic: demandTopic, request: demand };
   for (const peer of peers.table.keys())

@@ -20,6 +20,7 @@ import { tickBuilds } from './build-upkeep.ts';
 import { tickHolds } from './held-version-dry-run.ts';
 import { tickRequests } from './migration-requests.ts';
 import { tickMigrations } from './running-migrations.ts';
+import { tickShedding } from './shedding.ts';
 import { submitFire } from './statement-limit.ts';
 import { dueKeeping, mayAppendSteps, noteStepFailed, submitStep } from './steps.ts';
 import { reviewSwitch, tickSwitches } from './version-switch.ts';
@@ -39,13 +40,14 @@ export function noteServiceChanged({ serviceSteps, owner }: Replicas, partition:
 export function tickServiceSteps(replicas: Replicas): void {
   const { changedPartitions, agendas, busyPartitions } = replicas.serviceSteps;
   if (replicas.node.state !== 'running') return;
-  // First the other periodic work for services: their migrations, versions and builds.
+  // First the other periodic work for services: their migrations, versions, builds and memory.
   tickMigrations(replicas);
   tickSwitches(replicas);
   tickHolds(replicas);
   tickNumbers(replicas);
   tickBuilds(replicas);
   tickRequests(replicas);
+  tickShedding(replicas);
   if (changedPartitions.size + agendas.size === 0) return;
   const timeMs = timeMsOf(replicas);
   for (const [partition, agenda] of agendas) {

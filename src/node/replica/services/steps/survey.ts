@@ -19,6 +19,7 @@ import type { NodeId } from '../../../../ports/transport.ts';
 import type { PartitionId } from '../../../../ports/wal.ts';
 import type { Topic } from '../../../peers/index.ts';
 import {
+  builtInFeatures,
   callPeer,
   featureObstacles,
   hasContact,
@@ -218,7 +219,9 @@ export async function surveyVersions(
     members,
     // The members whose release lacks a feature that a switch may need, or holds it back.
     gate: featureObstacles(peers, 'services'),
-    laterGate: featureObstacles(peers, 'queues'),
+    laterGate: [...builtInFeatures].flatMap(([version, name]) =>
+      featureObstacles(peers, name).map((each) => ({ ...each, versionMax: version - 1 })),
+    ),
     buildGate: featureObstacles(peers, 'builds'),
     assuredVersions: assuredVersions(replicas, partitionIds),
   };

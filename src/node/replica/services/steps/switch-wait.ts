@@ -57,7 +57,10 @@ export async function awaitSwitch(
     // A built-in machine switches to its later versions only while a caller keeps demanding that.
     if (isGated(replicas, demand)) demandVersion(replicas, demand);
     const surveyResult = await withinLimits(replicas, limits, sharedSurvey(replicas, partitionId));
-    const plan = surveyResult && planSwitch(surveyResult, partitionId);
+    // What blocks a still later version of a built-in machine does not concern this call.
+    const isBuiltIn = replicas.partitions.get(partitionId)?.versionState?.facts.isBuiltIn;
+    const wantedVersion = isBuiltIn ? demand.version : Infinity;
+    const plan = surveyResult && planSwitch(surveyResult, partitionId, wantedVersion);
     if (plan === undefined || plan.version > version) return plan !== undefined;
     obstacles =
       plan.nextVersion > version
@@ -69,7 +72,9 @@ export async function awaitSwitch(
         reason !== 'unanswered' && (reason !== 'down' || nowMs(replicas) >= graceUntilMs),
     );
     if (isBlocked)
-      throw isGated(replicas, demand) ? gateRefusal(obstacles) : versionRefusal(call, obstacles);
+      throw isGated(replicas, demand)
+        ? gateRefusal(demand, obstacles)
+        : versionRefusal(call, obstacles);
     return false;
   });
   if (isSwitched === undefined) throw versionRefusal(call, obstacles);

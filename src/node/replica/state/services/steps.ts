@@ -21,6 +21,8 @@ export interface ServiceSteps<Partition> {
   /** When the members are next asked about the partitions in `outdatedPartitions`. */
   surveyAtTick: number;
   isSurveying: boolean;
+  /** When a full memory may next have the services drop data. */
+  shedAtTick: number;
   /** The machines whose partitions are being switched, which happens one after the other. */
   readonly switchingMachines: Set<string>;
   /** Whether a dry run is under way for a switch that the option `holdVersions` forbids. */
@@ -97,6 +99,7 @@ export function newServiceSteps<Partition>(): ServiceSteps<Partition> {
     outdatedPartitions: new Set(),
     surveyAtTick: 0,
     isSurveying: false,
+    shedAtTick: 0,
     switchingMachines: new Set(),
     isTryingHeld: false,
     dryRunsMs: 0,

@@ -1,0 +1,42 @@
+// A service may keep data that it can do without, and drop (shed) it while a node's memory is full.
+// It reports the size of that data in its agenda, and the leader appends a step when some must go.
+// Only the service of the workflows does this.
+
+import { sheddingMs } from '../../ports/service-steps.ts';
+import { encodeValue } from './formats.ts';
+import type { ServiceStore } from './store.ts';
+import type { Version } from './versions.ts';
+
+/** What such a service has under `sheddingKey` of its definition. It must be keyed and in memory. */
+interface Shedding {
+  /** The bytes of each kind of data that can go. The kind with the lowest rank goes first. */
+  readonly sizesOf: (state: unknown) => readonly number[];
+  /** It runs for each key, with `{ key, rank }`. */
+  readonly command: string;
+}
+
+const sheddingKey = Symbol.for('kommander.shedding');
+
+/** Undefined if this version of the service drops nothing. */
+export function sheddableBytesOf(
+  store: ServiceStore,
+  version: Version,
+): readonly number[] | undefined {
+  return sheddingOf(version)?.sizesOf(store.state);
+}
+
+/** Gives each key a timer of its own, so that no entry has to drop the data of all keys. */
+export function beginShedding(store: ServiceStore, version: Version, rank: number): void {
+  const command = sheddingOf(version)?.command;
+  if (command === undefined) return;
+  // The order of a map's keys depends on the partition's splits and merges, so they are sorted.
+  const keys = [...(store.state as ReadonlyMap<string, unknown>).keys()].sort();
+  for (const [at, key] of keys.entries()) {
+    const dueMs = store.header.timeMs + Math.floor((sheddingMs * at) / keys.length);
+    store.timers.set({ key, id: command, dueMs, command, input: encodeValue({ key, rank }) });
+  }
+}
+
+function sheddingOf({ definition }: Version): Shedding | undefined {
+  return Reflect.get(definition, sheddingKey) as Shedding | undefined;
+}

@@ -1,0 +1,201 @@
+// Decides for how long a run is kept after its end. A shard has one list for its failed runs and one
+// for its other ended runs, and evicts the oldest of a list that is beyond its limits. From version
+// 6 of the service on, a run that needs an administrator is not deleted then, but moves to a third
+// list. While a node's memory is full, the first two lists are also shortened early (`shed`).
+
+import { assert, must } from '../../base/assert.ts';
+import { idLimits, noIds, rememberId } from './ids.ts';
+import { isUnsettled } from './remaining-effects.ts';
+import { indexedRun } from './shard-runs.ts';
+import {
+  isEnd,
+  limits,
+  lineOf,
+  nameOf,
+  type RetainedRuns,
+  type Run,
+  runStatuses,
+  type Shard,
+  type Shards,
+  type Turn,
+} from './state.ts';
+
+/** A list of ended runs, its limits, and what becomes of a run for which it has no room. */
+interface BoundedList {
+  readonly list: RetainedRuns;
+  readonly countMax: number;
+  readonly sizeMax: number;
+  readonly displace: (turn: Turn, run: Run) => void;
+}
+
+/** Lists a run as unsettled, or takes it off that list. */
+export function indexUnsettled(shard: Shard, run: Run): void {
+  const line = lineOf(shard, run);
+  if (!isUnsettled(run)) return void line.unsettled?.delete(run.key);
+  line.unsettled ??= new Set();
+  line.unsettled.add(run.key);
+}
+
+/**
+ * Retains a run that has ended, and evicts the oldest beyond the retention limits. A pinned run (a
+ * child that its parent may still undo) is exempt.
+ */
+export function keep(turn: Turn, run: Run): void {
+  indexUnsettled(turn.shard, run);
+  if (run.isPinned) return;
+  const list = listFor(turn.shard, run);
+  if (turn.version <= 5) return keepAsBefore(turn, run, list);
+  const { keptCountMax: countMax, keptSizeMax: sizeMax } = limits;
+  append(turn, run, { list, countMax, sizeMax, displace: evictOrSetAside });
+}
+
+/**
+ * Up to version 5, an oversized run (one that alone exceeds the size limit) evicts no others, and
+ * stays only until the next run ends.
+ */
+function keepAsBefore(turn: Turn, run: Run, list: RetainedRuns): void {
+  if (list.size > limits.keptSizeMax)
+    evict(turn, indexedRun(turn.shard, must([...list.keys].at(-1), 'a run has that size')));
+  list.keys.add(run.key);
+  list.size += run.size;
+  const sizeMax = limits.keptSizeMax + (run.size > limits.keptSizeMax ? run.size : 0);
+  while (list.keys.size > limits.keptCountMax || list.size > sizeMax)
+    evict(turn, oldestOf(turn.shard, list));
+}
+
+/**
+ * The largest run of a list does not count towards its size limit. Otherwise a run that takes most
+ * of that room would be displaced by the next few small ones.
+ */
+function append(turn: Turn, run: Run, { list, countMax, sizeMax, displace }: BoundedList): void {
+  const { shard } = turn;
+  // Two such runs cannot both stay, and displacing the small ones before them would not help.
+  if (run.size > sizeMax && list.size > sizeMax && largestOf(shard, list).size > sizeMax)
+    displace(turn, indexedRun(shard, largestOf(shard, list).key));
+  list.keys.add(run.key);
+  list.size += run.size;
+  if (list.largest !== undefined && run.size >= list.largest.size)
+    list.largest = { key: run.key, size: run.size };
+  const isTooLarge = (): boolean =>
+    list.size > sizeMax && list.size - largestOf(shard, list).size > sizeMax;
+  while (list.keys.size > countMax || isTooLarge()) displace(turn, oldestOf(shard, list));
+  assert(list.keys.has(run.key), 'the newest run stays, so that its caller can ask for it');
+}
+
+function oldestOf(shard: Shard, { keys: [oldest] }: RetainedRuns): Run {
+  return indexedRun(shard, must(oldest, 'the limits have room for one run'));
+}
+
+/** Of equal runs it takes the newest, which stays longest, so that a search is rarely needed. */
+function largestOf(shard: Shard, list: RetainedRuns): NonNullable<RetainedRuns['largest']> {
+  if (list.largest === undefined)
+    for (const key of list.keys) {
+      const { size } = indexedRun(shard, key);
+      if (size >= (list.largest?.size ?? 0)) list.largest = { key, size };
+    }
+  return must(list.largest, 'the list has a run');
+}
+
+function evictOrSetAside(turn: Turn, run: Run): void {
+  const { shard } = turn;
+  const { unsettled, restored } = lineOf(shard, run);
+  if (!unsettled?.has(run.key) && !restored?.has(run.key)) return evict(turn, run);
+  unlist(shard, run);
+  shard.setAside ??= { keys: new Set(), size: 0 };
+  const { unsettledCountMax: countMax, unsettledSizeMax: sizeMax } = limits;
+  append(turn, run, { list: shard.setAside, countMax, sizeMax, displace: evictUnsettled });
+}
+
+/** The shard remembers the loss, for the finding `runs-dropped`. */
+function evictUnsettled(turn: Turn, run: Run): void {
+  const { shard, context } = turn;
+  const count = (shard.lostUnsettled?.count ?? 0) + 1;
+  shard.lostUnsettled = { count, workflow: nameOf(run.key).workflow, atMs: context.timeMs };
+  evict(turn, run);
+}
+
+/**
+ * Deletes a kept run, but remembers its id. The id of a child is not remembered, because only its
+ * parent starts it.
+ */
+function evict({ shard, context }: Turn, run: Run): void {
+  const { key, status, input, result, idLifetimeMs = idLimits.usualLifetimeMs } = run;
+  removeRun(shard, run);
+  if (run.parent !== undefined || !isEnd(status)) return;
+  shard.ids ??= noIds();
+  const untilMs = run.sinceMs + idLifetimeMs;
+  rememberId(shard.ids, { key, status, input, result, untilMs }, context.timeMs);
+}
+
+/** Deletes a run that has ended. */
+export function removeRun(shard: Shard, run: Run): void {
+  assert(isEnd(run.status), 'only a run that has ended is removed');
+  const { counts, restored } = lineOf(shard, run);
+  restored?.delete(run.key);
+  unretainRun(shard, run);
+  shard.runs.delete(run.key);
+  counts[run.status] -= 1;
+  if (runStatuses.every((status) => counts[status] === 0))
+    shard.lines.delete(nameOf(run.key).workflow);
+}
+
+/** The reverse of `keep`. */
+export function unretainRun(shard: Shard, run: Run): void {
+  unlist(shard, run);
+  lineOf(shard, run).unsettled?.delete(run.key);
+}
+
+/** Takes a run off the list of restored runs. @returns whether it was on that list */
+export function settleRestored(turn: Turn, run: Run): boolean {
+  const { shard } = turn;
+  if (!lineOf(shard, run).restored?.delete(run.key)) return false;
+  if (shard.setAside?.keys.has(run.key)) {
+    unretainRun(shard, run);
+    keep(turn, run);
+  }
+  return true;
+}
+
+function unlist(shard: Shard, run: Run): void {
+  const list = shard.setAside?.keys.has(run.key) ? shard.setAside : listFor(shard, run);
+  if (list.keys.delete(run.key)) list.size -= run.size;
+  if (list.largest?.key === run.key) list.largest = undefined;
+}
+
+function listFor(shard: Shard, { status }: Run): RetainedRuns {
+  return status === 'failed' ? shard.failed : shard.finished;
+}
+
+/** The lists that give way to a full memory, in that order. */
+const sheddableLists = ['finished', 'failed'] as const;
+
+/** What the node tells a shard while memory is full. */
+export interface Shedding {
+  readonly key: string;
+  /** A position in `sheddableLists`. */
+  readonly rank: number;
+}
+
+/** The bytes in each of `sheddableLists`. */
+export function sheddableSizesOf(state: Shards): number[] {
+  return sheddableLists.map((name) =>
+    [...state.values()].reduce((sum, shard) => sum + shard[name].size, 0),
+  );
+}
+
+/**
+ * Runs while a node's memory is full. It drops the older half of one of `sheddableLists`, and all of
+ * those before it.
+ */
+export function shed(turn: Turn, { rank }: Shedding): void {
+  const { shard, context } = turn;
+  for (const [at, name] of sheddableLists.slice(0, rank + 1).entries()) {
+    const list = shard[name];
+    for (const sizeMax = at < rank ? 0 : list.size / 2; list.size > sizeMax; ) {
+      const run = oldestOf(shard, list);
+      if (context.timeMs - run.sinceMs < limits.keptMsMin) break;
+      evictOrSetAside(turn, run);
+      shard.shedAtMs = context.timeMs;
+    }
+  }
+}

@@ -1,0 +1,111 @@
+// While a node's memory is full, accepted runs go on, new ones are refused, and ended ones give way.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { type TestCluster, testCluster } from '../../src/testing/index.ts';
+import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
+import { codeOf } from '../support/node-cluster.ts';
+import { bank, reached, until } from './support.ts';
+
+const machines = { bank, workflows: workflowMachine };
+const payment = { account: 'ada', cents: 1 };
+const heapLimitBytes = 16_000_000;
+const quiet = { onError() {} };
+
+const page = defineWorkflow('page', async (flow, isFailing: boolean) => {
+  const { length } = await flow.step('fetch', () => 'x'.repeat(100_000));
+  if (isFailing) throw new Error('no');
+  return length;
+});
+
+/** The node c reports `memory.share` of its heap as used. */
+async function withGauge() {
+  const memory = { share: 0.1 };
+  const cluster = await testCluster({ nodes: 3, machines });
+  const read = () => ({
+    heapBytes: memory.share * heapLimitBytes,
+    heapLimitBytes,
+    residentBytes: 0,
+    residentLimitBytes: heapLimitBytes,
+  });
+  await cluster.restart('c', { memoryGauge: { read } });
+  await cluster.advance(3_000);
+  async function fill(share: number): Promise<void> {
+    memory.share = share;
+    await cluster.advance(3_000);
+  }
+  return Object.assign(cluster, { fill });
+}
+
+async function isAccepted(write: Promise<unknown>): Promise<boolean> {
+  try {
+    await write;
+    return true;
+  } catch (error) {
+    assert.equal(codeOf(error), 'MEMORY_FULL');
+    return false;
+  }
+}
+
+async function causesIn(cluster: TestCluster): Promise<string[]> {
+  return (await cluster.node('a').explain()).findings.map(({ cause }) => cause);
+}
+
+test('accepted runs go on with their calls and children, until the reserve is used up (slow)', async () => {
+  await using cluster = await withGauge();
+  const flows = openWorkflows(cluster.node('a'));
+  const order = defineWorkflow('order', async (flow) => {
+    await flow.call('pay', bank.commands.deposit, payment);
+    return await flow.child('page', page, false);
+  });
+  await flows.start(order, undefined, { id: 'accepted' });
+  await cluster.fill(0.86);
+  flows.work([order, page], quiet);
+  await cluster.advance(3_000);
+  assert.equal((await flows.inspect(order, 'accepted'))?.status, 'ready');
+
+  await cluster.fill(0.83);
+  assert.equal(await flows.result(order, 'accepted'), 100_000);
+  const refused = { code: 'MEMORY_FULL' };
+  await assert.rejects(flows.start(order, undefined), refused);
+  await assert.rejects(flows.signal(order, 'accepted', 'go', 1), refused);
+  await assert.rejects(cluster.node('b').service(bank).deposit(payment), refused);
+  await flows.close();
+});
+
+test('ended runs stay if something else has filled the memory (slow)', async () => {
+  await using cluster = await withGauge();
+  const flows = openWorkflows(cluster.node('a'));
+  flows.work([page], quiet);
+  for (let count = 0; count < 18; count++) await flows.run(page, count % 2 === 0).catch(() => {});
+  await cluster.fill(0.83);
+  await cluster.advance(40_000);
+  assert.equal((await flows.list()).length, 18);
+  assert.ok(!(await causesIn(cluster)).includes('runs-dropped'));
+  await flows.close();
+});
+
+for (const status of ['completed', 'failed'] as const)
+  test(`a quota that ${status} runs have filled frees itself, without a worker (slow)`, async () => {
+    const options = { nodes: 1, machines, quotaBytes: 2_000_000, checkpointBytes: 200_000 };
+    await using cluster = await testCluster(options);
+    const flows = openWorkflows(cluster.node());
+    const isFailing = status === 'failed';
+    const worker = flows.work([page], quiet);
+    let count = 0;
+    while (await isAccepted(flows.start(page, isFailing, { id: `${count}` }))) {
+      await reached({ cluster, flows }, [page, `${count++}`], status);
+      await cluster.advance(200);
+    }
+    await worker.stop();
+    await until(cluster, async () => {
+      await cluster.advance(1_000);
+      return await isAccepted(cluster.node().service(bank).deposit(payment));
+    });
+    assert.equal(await flows.inspect(page, '0'), undefined);
+    await flows.start(page, isFailing, { id: '0' });
+    const [counts] = await flows.counts();
+    assert.deepEqual([counts?.ready, (counts?.[status] ?? 0) > 0], [0, true]);
+    assert.ok((await causesIn(cluster)).includes('runs-dropped'));
+    await flows.close();
+  });
