@@ -1,4 +1,4 @@
-// While a node's memory is full, accepted runs go on, new ones are refused, and ended ones give way.
+// While memory is full, accepted runs go on, new ones are refused, and ended ones give way.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

@@ -1,7 +1,7 @@
-// A job that crashes its worker costs all other jobs of that lease an attempt. So a job that was lost
-// twice with a lease is a suspect, and this file decides how many suspects may share a lease. An
-// innocent job that was lost twice beside a crashing one is a suspect too, so that is how the two
-// are separated.
+// A job that crashes its worker costs all other jobs of that lease an attempt. So a job that was
+// lost twice with a lease is a suspect, and this file decides how many suspects may share a lease.
+// An innocent job that was lost twice beside a crashing one is a suspect too, so that is how the
+// two are separated.
 //
 // Up to version 3 of the recipes' state machine, a lease holds one suspect. But most suspects have
 // only met two failures of their host. So from version 4 on they run side by side, in groups that

@@ -7,7 +7,7 @@ import { encodeValue } from './formats.ts';
 import type { ServiceStore } from './store.ts';
 import type { Version } from './versions.ts';
 
-/** What such a service has under `sheddingKey` of its definition. It must be keyed and in memory. */
+/** What such a service has under `sheddingKey`. The service must be keyed and in memory. */
 interface Shedding {
   /** The bytes of each kind of data that can go. The kind with the lowest rank goes first. */
   readonly sizesOf: (state: unknown) => readonly number[];

@@ -35,7 +35,7 @@ function failToUndo(flows: WorkflowService, name: string, size = 100): void {
 }
 
 function droppedIn({ state, timeMs }: WorkflowService): string[] {
-  const findings = healthOf(state, { timeMs } as never)?.findings ?? [];
+  const findings = healthOf(state, { timeMs })?.findings ?? [];
   return findings
     .filter(({ cause }) => cause === 'runs-dropped')
     .map(({ summary, evidence }) => `${summary}: ${evidence.join()}`);

@@ -1,7 +1,7 @@
-// Decides for how long a run is kept after its end. A shard has one list for its failed runs and one
-// for its other ended runs, and evicts the oldest of a list that is beyond its limits. From version
-// 6 of the service on, a run that needs an administrator is not deleted then, but moves to a third
-// list. While a node's memory is full, the first two lists are also shortened early (`shed`).
+// Decides for how long a run is kept after its end. A shard has one list for its failed runs and
+// one for its other ended runs, and evicts the oldest of a list that is beyond its limits. From
+// version 6 of the service on, a run that needs an administrator is not deleted then, but moves to
+// a third list. While a node's memory is full, the first two lists are shortened early (`shed`).
 
 import { assert, must } from '../../base/assert.ts';
 import { idLimits, noIds, rememberId } from './ids.ts';
@@ -184,8 +184,8 @@ export function sheddableSizesOf(state: Shards): number[] {
 }
 
 /**
- * Runs while a node's memory is full. It drops the older half of one of `sheddableLists`, and all of
- * those before it.
+ * Runs while a node's memory is full. It drops the older half of one of `sheddableLists`, and all
+ * of those before it.
  */
 export function shed(turn: Turn, { rank }: Shedding): void {
   const { shard, context } = turn;
