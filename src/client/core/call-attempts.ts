@@ -35,7 +35,7 @@ import {
 } from './attempts.ts';
 import { isSameCaller, type RenewToken, tokenOf, withToken } from './credentials.ts';
 import { concernsGroup } from './group-refusals.ts';
-import { isShedding } from './lanes.ts';
+import { isShedding, overloadedAnswerMs } from './lanes.ts';
 import { alarm, jittered, pause, stopwatch } from './runtime.ts';
 import { callDuplicatesMax, isAsking, mayDuplicate, noteDuration } from './same-url.ts';
 import { noteServerTime } from './server-clock.ts';
@@ -110,8 +110,6 @@ const smallBodyLengthMax = 65_536;
  * would multiply.
  */
 const hedgingCallsMax = 64;
-/** What an overloaded node may need for a write. With less time, its outcome would be unknown. */
-const overloadedAnswerMs = { usually: 2_000, atMost: 5_000 } as const;
 /** After its refusal, the pauses begin with that of this round. */
 const overloadedRound = 4;
 /** An attempt that is aborted sooner says nothing about its server. */

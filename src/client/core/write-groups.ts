@@ -62,7 +62,7 @@ interface Joining<Range, Call> {
   readonly charCount: number;
   readonly limits: Limits;
   /** A group of the library's own commands passes an overload only if it has no others. */
-  readonly isFollowUp?: boolean | undefined;
+  readonly isUrgent?: boolean | undefined;
 }
 
 interface Group<Range, Call, Result> {
@@ -70,7 +70,7 @@ interface Group<Range, Call, Result> {
   /** The limits of the first call. The other calls have the same signal and token. */
   readonly limits: Limits;
   readonly token: string | undefined;
-  readonly isFollowUp: boolean | undefined;
+  readonly isUrgent: boolean | undefined;
   chars: number;
   readonly calls: Call[];
   /** One for each call. */
@@ -98,7 +98,7 @@ export function joinGroup<Range extends Gathering, Call, Result>(
   const fitsCurrentGroup =
     currentGroup !== undefined &&
     currentGroup.token === token &&
-    currentGroup.isFollowUp === joining.isFollowUp &&
+    currentGroup.isUrgent === joining.isUrgent &&
     currentGroup.limits.signal === limits.signal &&
     Math.abs(currentGroup.limits.timeoutMs - limits.timeoutMs) <= spreadMsMax &&
     currentGroup.calls.length < batchLimits.operationsMax &&
@@ -157,13 +157,13 @@ function otherCopyHasRun(cause: KommanderError): KommanderError {
 function openGroup<Range extends Gathering, Call, Result>(
   kind: GroupKind<Range, Call, Result>,
   writer: Writer & { readonly token: string | undefined },
-  { range, call, limits, isFollowUp }: Joining<Range, Call>,
+  { range, call, limits, isUrgent }: Joining<Range, Call>,
 ): Group<Range, Call, Result> {
   const group = {
     range,
     limits,
     token: writer.token,
-    isFollowUp,
+    isUrgent,
     chars: 0,
     calls: [],
     resolvers: [],

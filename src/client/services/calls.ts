@@ -39,7 +39,7 @@ export interface ServiceCall {
   /** The hash of its key, if that can be guessed. */
   readonly hash: number | undefined;
   /** It is a command of the library's own, which carries on accepted work. */
-  readonly isFollowUp?: boolean;
+  readonly isUrgent?: boolean;
 }
 
 /**

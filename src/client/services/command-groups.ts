@@ -45,7 +45,7 @@ export function withGroups(plain: Remote): Remote {
       call,
       charCount,
       limits,
-      isFollowUp: call.isFollowUp,
+      isUrgent: call.isUrgent,
     });
   }
   const remote: Remote = { ...plain, ranges, callInGroup };

@@ -126,7 +126,7 @@ async function call(
   const packed = {
     name,
     input,
-    isFollowUp: ownLane !== undefined,
+    isUrgent: ownLane !== undefined,
     hash: remote.ranges?.hashOf(rawInput, remote.names.get(name)?.keyPath),
   };
   const callOptions = { idempotencyKey, sequence, consistency, maxStalenessMs, waitForMessages };
