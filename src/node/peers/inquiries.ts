@@ -4,7 +4,7 @@
 import { isKommanderError } from '../../base/errors.ts';
 import type { NodeId } from '../../ports/transport.ts';
 import { nowMs, type WaitLimits } from '../shared/index.ts';
-import { callPeer, type PeerCall, takesCalls } from './calls.ts';
+import { callPeer, isUnknownCall, type PeerCall, takesCalls } from './calls.ts';
 import type { Peers } from './context.ts';
 import { peerHas, peerLacks } from './features.ts';
 import { isConnected } from './table.ts';
@@ -47,6 +47,19 @@ export async function tryCallPeer<Request, Response>(
   return await orNoAnswer(callPeer(peers, peer, call), call.limits);
 }
 
+/** As `tryCallPeer`, but a peer whose release lacks the topic counts as giving `earlierAnswer`. */
+export async function tryCallAnyRelease<Request, Response>(
+  peers: Peers,
+  peer: NodeId,
+  call: PeerCall<Request, Response> & { readonly earlierAnswer: Response },
+): Promise<Response | undefined> {
+  try {
+    return await callPeer(peers, peer, call);
+  } catch (error) {
+    return isUnknownCall(error) ? call.earlierAnswer : noAnswerOrThrow(error, call.limits);
+  }
+}
+
 /** Calls the peers at once, as `tryCallPeer` does. Resolves with the answers, in that order. */
 export async function askPeers<Request, Response>(
   peers: Peers,
@@ -72,10 +85,12 @@ export function callInBackground<Request, Response>(
 /** Resolves with undefined if a peer has not answered one of the calls, or has refused it. */
 export function orNoAnswer<Response>(
   calls: Promise<Response>,
-  { signal }: WaitLimits,
+  limits: WaitLimits,
 ): Promise<Response | undefined> {
-  return calls.catch((error: unknown) => {
-    if (!isKommanderError(error) || (error.code === 'ABORTED' && signal?.aborted)) throw error;
-    return undefined;
-  });
+  return calls.catch((error: unknown) => noAnswerOrThrow(error, limits));
+}
+
+function noAnswerOrThrow(error: unknown, { signal }: WaitLimits): undefined {
+  if (!isKommanderError(error) || (error.code === 'ABORTED' && signal?.aborted)) throw error;
+  return undefined;
 }

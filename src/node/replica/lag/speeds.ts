@@ -7,11 +7,10 @@
 // `busy-loop.ts` compares the event loops.
 
 import { record, whole } from '../../../base/codec.ts';
-import { isKommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { isMajority } from '../../../raft/quorum.ts';
 import { type ReplicaId, Role } from '../../../raft/types.ts';
-import { callPeer, isUnknownCall, nodesOf, type Topic } from '../../peers/index.ts';
+import { nodesOf, type Topic, tryCallAnyRelease } from '../../peers/index.ts';
 import { limitsIn, nowMs } from '../../shared/index.ts';
 import { logGivenAway } from '../leadership/giving-up.ts';
 import { tryTransfer } from '../leadership/handing-over.ts';
@@ -109,12 +108,8 @@ async function speedOf(replicas: Replicas, partition: Partition, id: ReplicaId):
   const [peer] = nodesOf(peers, [id]);
   if (peer === undefined || id === partition.raft.id) return unknown;
   const limits = limitsIn(replicas, settings.electionMs);
-  try {
-    return await callPeer(peers, peer, { topic: speedTopic, request: partition.id, limits });
-  } catch (error) {
-    if (!isKommanderError(error)) throw error;
-    return isUnknownCall(error) ? fastest : unknown;
-  }
+  const call = { topic: speedTopic, request: partition.id, limits, earlierAnswer: fastest };
+  return (await tryCallAnyRelease(peers, peer, call)) ?? unknown;
 }
 
 function ownSpeed({ writer }: Replicas, partition: Partition | undefined): Speed {
