@@ -17,7 +17,6 @@
 // A refused store is never changed. One exception to these rows is a partition for which a recovery
 // has named a store that may have lost entries. Its members must agree (`recovered-store.ts`).
 
-import { must } from '../../../base/assert.ts';
 import { KommanderError } from '../../../base/errors.ts';
 import { ConfChangeKind, decodeConfChange } from '../../../raft/conf-change.ts';
 import { termAt } from '../../../raft/log.ts';
@@ -26,6 +25,7 @@ import { ownReplicaId } from '../../peers/index.ts';
 import { limitsIn, recoveredFrom, storedIndex, Wait } from '../../shared/index.ts';
 import { hasRoom, settleReads, submitRead } from '../reads/reads.ts';
 import type { Replicas } from '../state/context.ts';
+import { storedPages } from '../state/log-pages.ts';
 import type { Partition } from '../state/partition.ts';
 import { scheduleTurn } from '../turns.ts';
 import { pauseApplying } from '../units/stages.ts';
@@ -217,13 +217,11 @@ export async function findOtherVoter(
   { wal, settings }: Replicas,
   { id: partitionId, raft }: Partition,
 ): Promise<LogIndex | undefined> {
-  const [endIndex, bytesMax] = [raft.log.lastIndex + 1, settings.appendBytesMax];
-  for (let fromIndex = raft.log.appliedIndex + 1; fromIndex < endIndex; ) {
-    const entries = await wal.read({ partitionId, fromIndex, endIndex, bytesMax });
+  const [fromIndex, endIndex] = [raft.log.appliedIndex + 1, raft.log.lastIndex + 1];
+  const range = { partitionId, fromIndex, endIndex, bytesMax: settings.appendBytesMax };
+  for await (const entries of storedPages(wal, range))
     for (const entry of entries.filter(({ kind }) => kind === EntryKind.confChange))
       for (const { kind, replica } of decodeConfChange(payloadOf(entry)).changes)
         if (kind === ConfChangeKind.addVoter && replica !== raft.id) return entry.index;
-    fromIndex = must(entries.at(-1), 'the log has the entries after its base').index + 1;
-  }
   return undefined;
 }

@@ -3,6 +3,7 @@
 // Few pages are kept, and only for a short time: they serve restarts and followers that are far
 // behind.
 
+import { must } from '../../../base/assert.ts';
 import type { PartitionId, ReadRange, Wal } from '../../../ports/wal.ts';
 import { entryBytes } from '../../../raft/log.ts';
 import type { Entry, LogIndex } from '../../../raft/types.ts';
@@ -123,4 +124,16 @@ export function within(entries: readonly Entry[], bytesMax: number): readonly En
     if (position > 0 && bytes > bytesMax) return entries.slice(0, position);
   }
   return entries;
+}
+
+/**
+ * Reads stored entries in pages of `bytesMax`, and keeps none. The log must have the whole range.
+ * @throws WAL_CORRUPT
+ */
+export async function* storedPages(wal: Wal, range: ReadRange): AsyncGenerator<readonly Entry[]> {
+  for (let { fromIndex } = range; fromIndex < range.endIndex; ) {
+    const entries = await wal.read({ ...range, fromIndex });
+    fromIndex = must(entries.at(-1), 'the log has the entries of the range').index + 1;
+    yield entries;
+  }
 }
