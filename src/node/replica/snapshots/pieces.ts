@@ -21,7 +21,7 @@ import {
 } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
-import type { Transfer } from '../state/transfers.ts';
+import { type Transfer, transferKeyOf } from '../state/transfers.ts';
 import type { ReadPiece } from './piece-buffers.ts';
 import { readPiece, returnBuffer } from './piece-buffers.ts';
 import {
@@ -38,11 +38,6 @@ import {
  * both nodes, so pieces are spaced evenly, and a late timer catches up only this much.
  */
 const burstMsMax = 10;
-
-/** Key of a partition's transfer to `peer`. */
-export function transferKeyOf(partition: Partition, peer: NodeId): string {
-  return `${partition.id} ${peer}`;
-}
 
 /** Whether both are the same snapshot. */
 export function isSameSnapshot(a: SnapshotIdentity, b: SnapshotIdentity): boolean {

@@ -8,9 +8,9 @@ import { type LogIndex, Role, type Snapshot } from '../../../raft/types.ts';
 import { storedName } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
+import { transferKeyOf } from '../state/transfers.ts';
 import { isDiskFull } from '../storage/queue.ts';
 import { bytesAt } from './marks.ts';
-import { transferKeyOf } from './pieces.ts';
 import { endSnapshotHold, holdSnapshot } from './stored.ts';
 
 /** Election timeouts after the last reminder for which the snapshot, and the log, are kept. */

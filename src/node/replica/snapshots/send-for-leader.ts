@@ -10,7 +10,7 @@ import { Lane, type NodeId, type SnapshotPieceRequestItem } from '../../../ports
 import { descriptorOf, pieceBytesMax } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import { isInDoubt, type Partition } from '../state/partition.ts';
-import type { SnapshotServe } from '../state/transfers.ts';
+import { type SnapshotServe, transferKeyOf } from '../state/transfers.ts';
 import {
   beginTransfer,
   endTransfer,
@@ -19,7 +19,6 @@ import {
   pump,
   readPieceOf,
   type TransferRules,
-  transferKeyOf,
   transmit,
   trySendPiece,
 } from './pieces.ts';

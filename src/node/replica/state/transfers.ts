@@ -98,6 +98,11 @@ export interface NodeSnapshots {
   readonly pendingWork: Set<Promise<void>>;
 }
 
+/** The key of a partition's transfer to `peer`, in `sends` and `serves`. */
+export function transferKeyOf(partition: Partition, peer: NodeId): string {
+  return `${partition.id} ${peer}`;
+}
+
 export function newNodeSnapshots(nowMs: number): NodeSnapshots {
   return {
     sends: new Map(),
