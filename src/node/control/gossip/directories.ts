@@ -23,9 +23,8 @@ export function speaksForMember(control: Control, from: NodeId, caller?: Caller)
   const { peers, cluster } = control;
   const peer = peers.table.get(from);
   if (peer === undefined || peer.unknownDirectory !== undefined) return false;
-  if (!cluster.genesis.isComplete) return false;
-  const nonce = directoryOf(control, from, caller);
-  if (nonce !== undefined) return nonce === cluster.genesis.admissions.get(from)?.nonce;
+  if (isAdmitted(control, from, caller)) return true;
+  if (!cluster.genesis.isComplete || directoryOf(control, from, caller) !== undefined) return false;
   // Generation 1 records no starts, and cannot be asked for its gossip.
   return peer.start === undefined && !awaitsFirstGossip(peers, from);
 }

@@ -64,7 +64,8 @@ export function committedIndex({ raft, lag }: Partition): LogIndex {
   );
 }
 
-function isBehind(partition: Partition): boolean {
+/** Whether the replica has yet to apply an entry that it knows to be committed. */
+export function isBehind(partition: Partition): boolean {
   return partition.applyState.lastApplied < committedIndex(partition);
 }
 

@@ -9,13 +9,12 @@ import { isLeading } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { UnreadyPeer } from '../state/lag.ts';
 import type { Partition } from '../state/partition.ts';
-import { committedIndex } from './lagging-replica.ts';
+import { committedIndex, isBehind } from './lagging-replica.ts';
 import { progressOf } from './surveys.ts';
 
 /** Called when the role or the leader of a replica has changed. */
 export function noteBacklog({ lag }: Replicas, partition: Partition): void {
-  const index = committedIndex(partition);
-  if (partition.applyState.lastApplied < index) lag.backlogs.set(partition.id, index);
+  if (isBehind(partition)) lag.backlogs.set(partition.id, committedIndex(partition));
 }
 
 /** Called at every tick. A peer is asked at every tick after a note, and later once per timeout. */

@@ -9,6 +9,7 @@ import { decode, encode, optional, whole } from '../../../base/codec.ts';
 import { KommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
+import { isMajority } from '../../../raft/quorum.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { askPeers, connectedIds, poll, type Topic } from '../../peers/index.ts';
 import {
@@ -93,11 +94,11 @@ export function verdictOn(
 ): 'agreed' | 'refused' | 'open' {
   const agreed = stores.find((store) => store?.status === 'agreed');
   if (agreed !== undefined) return agreed.index === index ? 'agreed' : 'refused';
-  const voterCount = stores.filter((store) => store?.status !== 'absent').length;
+  const voters = stores.filter((store) => store?.status !== 'absent');
   const proposed = stores.filter((store) => store?.status === 'proposed');
   const equalCount = proposed.filter((store) => store?.index === index).length;
-  if (2 * equalCount > voterCount) return 'agreed';
-  return proposed.length === voterCount ? 'refused' : 'open';
+  if (isMajority(equalCount, voters)) return 'agreed';
+  return proposed.length === voters.length ? 'refused' : 'open';
 }
 
 function storesDiffer(
