@@ -1,7 +1,8 @@
 // A leader never trades a working majority for one that cannot work. The old voters alone can
-// commit a change after which nothing commits, and which therefore cannot be taken back. So every
-// change of the voters first passes a probe. A voter *works* if it stores a new, empty entry, and
-// then answers that it has applied what the leader had applied before.
+// commit a change after which nothing commits, and which therefore cannot be taken back. So a
+// change that removes a voter or enlarges the quorum first passes a probe. A voter *works* if it
+// stores a new, empty entry, and then answers that it has applied what the leader had applied
+// before.
 //
 // A refused change that is asked for again continues its probe, so a slow voter passes in the end.
 
