@@ -73,14 +73,28 @@ test('accepted runs go on with their calls and children, until the reserve is us
   await flows.close();
 });
 
+test("a worker in the full node's process takes few runs, until the node has room (slow)", async () => {
+  await using cluster = await withGauge();
+  const flows = openWorkflows(cluster.node('c'));
+  const slow = defineWorkflow('slow', (flow) => flow.step('hang', () => new Promise(() => {})));
+  for (let count = 0; count < 5; count++) await flows.start(slow, undefined);
+  await cluster.fill(0.83);
+  flows.work([slow], quiet);
+  await cluster.advance(3_000);
+  assert.equal((await flows.counts())[0]?.running, 1);
+  await cluster.fill(0.5);
+  assert.equal((await flows.counts())[0]?.running, 5);
+  await flows.close({ timeoutMs: 0 });
+});
+
 test('ended runs stay if something else has filled the memory (slow)', async () => {
   await using cluster = await withGauge();
   const flows = openWorkflows(cluster.node('a'));
   flows.work([page], quiet);
-  for (let count = 0; count < 18; count++) await flows.run(page, count % 2 === 0).catch(() => {});
+  for (let count = 0; count < 11; count++) await flows.run(page, count >= 2).catch(() => {});
   await cluster.fill(0.83);
   await cluster.advance(40_000);
-  assert.equal((await flows.list()).length, 18);
+  assert.equal((await flows.list()).length, 11);
   assert.ok(!(await causesIn(cluster)).includes('runs-dropped'));
   await flows.close();
 });

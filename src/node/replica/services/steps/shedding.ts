@@ -9,10 +9,11 @@ import type { Replicas } from '../../state/context.ts';
 import { mayAppendSteps, noteStepFailed, submitStep } from './steps.ts';
 
 /**
- * A kind of data stays while it takes at most this share of the limit. Something else has then
- * filled the memory, and dropping the data would not help.
+ * By rank: a kind of data stays while it takes at most this share of the limit. Something else has
+ * then filled the memory, and dropping the data would not help. The share of completed runs is well
+ * below the reserve, which those that complete on a full node would otherwise use up.
  */
-const keptShareMin = 1 / 16;
+const keptShares = [1 / 64, 1 / 16];
 
 /** Called at every tick. */
 export function tickShedding(replicas: Replicas): void {
@@ -26,9 +27,9 @@ export function tickShedding(replicas: Replicas): void {
   for (const partition of partitions) {
     const limitBytes = exceededLimitBytesOf(replicas, partition);
     if (limitBytes === undefined || !mayAppendSteps(replicas, partition)) continue;
-    const bytesMin = (keptShareMin * limitBytes) / partitions.length;
+    const partBytes = limitBytes / partitions.length;
     const sizes = partition.versionState?.facts._sheddableBytes ?? [];
-    const rank = sizes.findIndex((bytes) => bytes > bytesMin);
+    const rank = sizes.findIndex((bytes, at) => bytes > (keptShares[at] ?? 1) * partBytes);
     if (rank === -1) continue;
     submitStep(replicas, partition, { kind: 'shed', rank }).catch((error: unknown) =>
       noteStepFailed(replicas, partition, error),
