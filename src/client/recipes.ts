@@ -3,8 +3,8 @@
 
 import { isKommanderError, KommanderError } from '../base/errors.ts';
 import { newContext, waitedMsOf } from '../recipes/calls/context.ts';
-import { isFollowUp } from '../recipes/calls/follow-ups.ts';
 import { longPollingLink, type RemoteLink } from '../recipes/calls/long-polls.ts';
+import { isUrgent } from '../recipes/calls/urgent-commands.ts';
 import { jsonTextOf, type OperationCall } from '../recipes/operation.ts';
 import { type SharedRecipes, sharedRecipes } from '../recipes/shared.ts';
 import {
@@ -83,7 +83,7 @@ function linkOf(writer: Writer, ownerId: string): RemoteLink {
       const { idempotencyKey } = options;
       const [waitedMs, elapsedMs] = [Math.ceil(waitedMsOf(webClock, options)), stopwatch()];
       const keyAgeMs = (): number => waitedMs + elapsedMs();
-      const lane = isFollowUp(call) ? 'followUps' : 'recipes';
+      const lane = isUrgent(call) ? 'urgent' : 'recipes';
       return await whenAdmitted(writer, lane, { ...options, keyAgeMs }, (limits) =>
         idempotencyKey === undefined
           ? inSession(writer, (key, sequence) => write({ idempotencyKey: key, sequence }, limits))

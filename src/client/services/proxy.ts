@@ -112,7 +112,7 @@ async function call(
   options: Options | undefined,
 ): Promise<unknown> {
   // Private: the library's own commands have lanes of their own.
-  const ownLane = (options as { _lane?: 'leases' | 'followUps' } | undefined)?._lane;
+  const ownLane = (options as { _lane?: 'leases' | 'urgent' } | undefined)?._lane;
   if (options !== undefined && ownLane === undefined) checkOptions(options, optionRules);
   const { idempotencyKey, sequence, consistency, maxStalenessMs } = options ?? {};
   const waitForMessages = options?.waitForMessages || undefined;

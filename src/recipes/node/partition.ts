@@ -20,7 +20,7 @@ import {
   type RecipeWriteOptions,
   waitedMsOf,
 } from '../calls/context.ts';
-import { isFollowUp } from '../calls/follow-ups.ts';
+import { isUrgent } from '../calls/urgent-commands.ts';
 import { falseIfQueryUnknown } from '../calls/version-check.ts';
 import { momentOf } from '../leases/moments.ts';
 import { jsonTextOf, type OperationCall, type Version } from '../operation.ts';
@@ -124,7 +124,7 @@ export function linkOf(
 }
 
 function urgencyOf(call: OperationCall): object | undefined {
-  if (!isFollowUp(call)) return undefined;
+  if (!isUrgent(call)) return undefined;
   return { _isUrgent: call.kind === 'lease.renew' ? 'always' : true };
 }
 

@@ -22,6 +22,6 @@ const continuingKinds: ReadonlySet<string> = new Set([
  * Whether a command renews, ends or carries on work that was accepted before. Such a command is
  * urgent: it passes the writes that overload the partition.
  */
-export function isFollowUp({ kind }: OperationCall): boolean {
+export function isUrgent({ kind }: OperationCall): boolean {
   return endingKinds.has(kind) || continuingKinds.has(kind);
 }
