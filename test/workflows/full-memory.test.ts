@@ -2,13 +2,23 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { command, defineMachine } from '../../src/index.ts';
 import { type TestCluster, testCluster } from '../../src/testing/index.ts';
 import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
 import { codeOf } from '../support/node-cluster.ts';
 import { bank, reached, until } from './support.ts';
 
-const machines = { bank, workflows: workflowMachine };
 const payment = { account: 'ada', cents: 1 };
+const payroll = defineMachine({
+  name: 'payroll',
+  initial: () => ({}),
+  commands: {
+    pay: command({ frees: true }, (_state, _input: void, context) =>
+      context.send(bank.commands.deposit, payment),
+    ),
+  },
+});
+const machines = { bank, payroll, workflows: workflowMachine };
 const heapLimitBytes = 16_000_000;
 const quiet = { onError() {} };
 
@@ -70,6 +80,9 @@ test('accepted runs go on with their calls and children, until the reserve is us
   await assert.rejects(flows.start(order, undefined), refused);
   await assert.rejects(flows.signal(order, 'accepted', 'go', 1), refused);
   await assert.rejects(cluster.node('b').service(bank).deposit(payment), refused);
+  await cluster.node('a').service(payroll).pay();
+  await cluster.advance(3_000);
+  assert.equal(await cluster.node('a').service(bank).balance('ada'), 1, 'other messages wait');
   await flows.close();
 });
 
