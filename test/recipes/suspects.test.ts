@@ -30,7 +30,7 @@ function played({ jobCount, attempts, jobSeconds, crashSeconds = Infinity, versi
   for (let value = 0; value < jobCount; value++) run('queue.push', { name: 'q', value });
   const running = new Map<number, { readonly value: number; readonly since: number }>();
   const lastAttempts = new Array<number>(jobCount).fill(0);
-  let [seconds, token, turn] = [0, 0, 0];
+  let [seconds, token, turn, exchangeCount] = [0, 0, 0, 0];
 
   function kill(): void {
     run('lease.expire', { token, renewalCount: 0 });
@@ -39,6 +39,7 @@ function played({ jobCount, attempts, jobSeconds, crashSeconds = Infinity, versi
   }
 
   function exchange(done: number[]): void {
+    exchangeCount += 1;
     const request = { name: 'q', nodeId: 'a', leaseMs: 100, attempts, backoffMs: 0, failed: [] };
     const count = jobCount - running.size;
     const asked = { ...request, token, turn: turn++, done, count };
@@ -71,6 +72,9 @@ function played({ jobCount, attempts, jobSeconds, crashSeconds = Infinity, versi
     kill,
     lastAttempts,
     announceStop: () => run('queue.stopping', { name: 'q', token }),
+    state,
+    push: (value: number) => run('queue.push', { name: 'q', value }),
+    exchangeCount: () => exchangeCount,
     runningCount: () => running.size,
     failedIds: () => [...(state.queues.get('q')?.extension?.failed.keys() ?? [])],
     counts: () => countsOf(state.queues.get('q')),
@@ -98,6 +102,33 @@ test('suspects run side by side, in groups that halve with each further loss', (
 test('a suspect has the second half of its attempts without other suspects', () => {
   assert.deepEqual(runningAfterLosses({ attempts: 4 }, 2), [12, 1]);
   assert.deepEqual(runningAfterLosses({ attempts: 5 }, 3), [12, 12, 1]);
+});
+
+test('a suspect that must be alone joins no others, and all that wait cost one write a second', () => {
+  const queue = played({ jobCount: 6, attempts: 10, jobSeconds: 1_000 });
+  const { ready } = must(queue.state.queues.get('q'), 'it has jobs');
+  for (const [at, item] of ready) ready.set(at, { ...item, lostCount: 2, attempt: at < 2 ? 2 : 5 });
+  queue.pass(3);
+  const before = queue.exchangeCount();
+  queue.pass(5);
+  assert.deepEqual([queue.runningCount(), queue.exchangeCount() - before], [2, 5]);
+});
+
+test('the first suspect runs alone for a second, also in a lease that has had suspects before', () => {
+  const queue = played({ jobCount: 4, attempts: 10, jobSeconds: 5 });
+  const { ready } = must(queue.state.queues.get('q'), 'it has jobs');
+  const suspect = (at: number) =>
+    ready.set(at, { ...must(ready.get(at), 'it is ready'), lostCount: 2, attempt: 2 });
+  for (const at of [1, 2, 3]) ready.delete(at);
+  suspect(0);
+  queue.pass(3);
+  // This job keeps the lease alive.
+  queue.push(1);
+  queue.pass(3);
+  for (const value of [2, 3]) queue.push(value);
+  for (const at of ready.keys()) suspect(at);
+  queue.pass(1);
+  assert.equal(queue.runningCount(), 2);
 });
 
 test('the jobs of a worker that has announced its stop do not become suspects', () => {

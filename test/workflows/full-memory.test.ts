@@ -106,7 +106,7 @@ test('ended runs stay if something else has filled the memory (slow)', async () 
   flows.work([page], quiet);
   for (let count = 0; count < 11; count++) await flows.run(page, count >= 2).catch(() => {});
   await cluster.fill(0.83);
-  await cluster.advance(40_000);
+  for (let seconds = 0; seconds < 20; seconds++) await cluster.advance(1_000);
   assert.equal((await flows.list()).length, 11);
   assert.ok(!(await causesIn(cluster)).includes('runs-dropped'));
   await flows.close();
