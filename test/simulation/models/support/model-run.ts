@@ -218,6 +218,12 @@ function processOf(world: World, nodeProcess: NodeProcess): ModelProcess {
     end,
     over: new Promise((resolve) => world.time.setTimer(leftMs + 1, () => clock.input(resolve))),
     sleep: (ms) => sleep(clock, ms),
+    async spend(ms) {
+      clock.pause();
+      await pause(world, ms);
+      clock.resume();
+      await sleep(clock, 1);
+    },
     restart(delayMs) {
       world.time.setTimer(0, () => {
         if (host.nodeProcess === nodeProcess) restartProcess(world, nodeProcess, 'kill', delayMs);

@@ -145,6 +145,11 @@ export interface ModelProcess<Machine extends StateMachine = StateMachine> {
   readonly over: Promise<void>;
   /** Waits by the clock of the process: longer in a pause, for ever after a crash. */
   sleep(ms: number): Promise<void>;
+  /**
+   * Blocks the event loop, and resolves after what has fallen due meanwhile. Only for `finish`,
+   * because its end would also end the pause of a fault.
+   */
+  spend(ms: number): Promise<void>;
   /** Kills the process, and starts the next one after a pause. */
   restart(delayMs: number): void;
   /** The newest state machine that was made for the partition in this process. */
