@@ -34,7 +34,7 @@ const counters = Object.entries(models).flatMap(([name, each]) =>
 export const model: Model = {
   profiles: ['everything'],
   counters: { ...Object.fromEntries(counters), ...progressCounters },
-  cluster: (random, profile) => sessions.cluster?.(random, profile) ?? {},
+  cluster: (random, profile, seed) => sessions.cluster?.(random, profile, seed) ?? {},
   begin(run) {
     const begin = (name: string) => must(models[name], 'it is listed').begin(partOf(run, name));
     const [ofSessions, ofTickets, ofFeed] = [begin('sessions'), begin('tickets'), begin('feed')];

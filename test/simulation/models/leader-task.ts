@@ -92,8 +92,8 @@ const taskModel = recipeModel(counters, (run) => {
 
 export const model: Model = {
   ...taskModel,
-  cluster: (random, profile) => ({
-    ...taskModel.cluster?.(random, profile),
+  cluster: (random, profile, seed) => ({
+    ...taskModel.cluster?.(random, profile, seed),
     ...(random.below(2) === 0 && { settings: batchSettings }),
   }),
 };

@@ -1,22 +1,23 @@
 // The model of a queue with workers, delays, attempts and unique ids. No job is lost, is done
 // twice, runs in two places at once, or has more attempts than it may. None is handed out early,
-// which is judged by the log, because the clocks of the nodes differ.
+// which is judged by the log, because the clocks of the nodes differ. Even seeds have few and
+// long jobs instead, and check their progress (`workers/long-jobs.ts`).
 
 import { must } from '../../../src/base/assert.ts';
 import { advanceTime } from '../../../src/base/log-time.ts';
 import type { CommittedEntry } from '../../../src/ports/state-machine.ts';
 import { type Queue, type RunningJob, recipeMachine } from '../../../src/recipes/index.ts';
-import type { NewJob } from '../../../src/recipes/queues/add-commands.ts';
 import type { Grant, WorkerExchange } from '../../../src/recipes/queues/exchange.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
 import { timestampWallMs } from '../../../src/time/timestamp.ts';
 import type { Model } from './support/model.ts';
 import { leaseMs, patience, recipeModel, type Worker } from './support/recipe-model.ts';
+import { type Command, noteCommand } from './workers/ledger.ts';
+import { longJobCounters, longJobParts, newStory } from './workers/long-jobs.ts';
 
 const counters = {
-  done: 'jobs that were done',
+  ...longJobCounters,
   again: 'jobs that ran again',
-  failed: 'jobs that failed permanently',
   waited: 'jobs that were handed out after a delay or back-off',
   duplicate: 'pushes that met their unique id',
 };
@@ -36,20 +37,14 @@ interface Known {
   dueMs: number;
 }
 
-/** The fields of all commands of this model. */
-type Command = WorkerExchange & {
-  kind: string;
-  value?: number;
-  delayMs?: number;
-  jobs?: NewJob[];
-  isUnused?: boolean;
-};
-
 const attempts = 3;
 const backoffMs = 150;
 
-export const model: Model = recipeModel(counters, (run) => {
+const hasLongJobs = (seed: number): boolean => seed % 2 === 0;
+
+const workersModel = recipeModel(counters, (run) => {
   const time = { timeMs: 0, leadMs: 0 };
+  const story = hasLongJobs(run.settings.seed) ? newStory(run) : undefined;
   const byValue: Known[] = [];
   const byId = new Map<unknown, Known>();
   /** The last exchange of each lease. */
@@ -67,6 +62,10 @@ export const model: Model = recipeModel(counters, (run) => {
       advanceTime(time, timestampWallMs(entry.timestamp));
     if (entry.type !== 'command') return;
     const command = recipeMachine.decode(entry) as Command;
+    if (story !== undefined) {
+      story.timeMs = time.timeMs;
+      return noteCommand(story, command, result);
+    }
     if (command.isUnused)
       for (const known of byValue) if (known.token === command.token) known.isUnused = true;
     if (command.name !== 'jobs' || result === undefined) return;
@@ -147,6 +146,7 @@ export const model: Model = recipeModel(counters, (run) => {
     await working.stop({ timeoutMs: oneOf(worker.random, [10, 1_000]) });
   }
 
+  if (story !== undefined) return { ...longJobParts(story), applied };
   return {
     steps: [produce, pushUnique, workAWhile],
     applied,
@@ -170,3 +170,12 @@ export const model: Model = recipeModel(counters, (run) => {
     },
   };
 });
+
+export const model: Model = {
+  ...workersModel,
+  cluster: (random, profile, seed) => ({
+    ...workersModel.cluster?.(random, profile, seed),
+    // These seeds spend most of their time in the last check.
+    ...(hasLongJobs(seed) && { nodes: 3, durationMs: 10_000 }),
+  }),
+};

@@ -62,7 +62,7 @@ export function modelProof(
   over: Partial<KeyValueSimulation> = {},
 ): ModelSimulation {
   const drawn = keyValueProof(seed, profile);
-  const cluster = model.cluster?.(randomStreamOf(seed, 'model cluster'), profile);
+  const cluster = model.cluster?.(randomStreamOf(seed, 'model cluster'), profile, seed);
   const counts = Object.fromEntries(Object.keys(model.counters).map((name) => [name, 0]));
   return {
     ...keyValueProof(seed, profile, {

@@ -43,7 +43,7 @@ export interface Model<
    */
   readonly needsRealTurns?: boolean;
   /** Replaces what the seed has drawn for the cluster. */
-  cluster?(random: Random, profile: ProfileName): ModelCluster;
+  cluster?(random: Random, profile: ProfileName, seed: number): ModelCluster;
   /** Called once per run, before any node starts. The model's state lives in this call. */
   begin(run: ModelRun<Counter>): ModelParts<Machine>;
 }

@@ -10,7 +10,7 @@ export interface Worker extends ModelProcess {
   readonly recipes: Recipes;
 }
 
-interface RecipeParts extends Pick<ModelParts<StateMachine>, 'applied'> {
+export interface RecipeParts extends Pick<ModelParts<StateMachine>, 'applied'> {
   /** Every process repeats each step, with pauses, until the faults end and the recipes close. */
   readonly steps: readonly ((worker: Worker) => Promise<unknown>)[];
   /** The last check, with recipes that are opened again. */
