@@ -28,6 +28,14 @@ export const recipeBugs: readonly SeededBug[] = [
     places: [{ function: 'lockOf', change: { only: 'left', of: '&&' } }],
   },
   {
+    id: 'busy-task-is-moved',
+    says: 'A busy leader gives way although it runs a leader task.',
+    profile: 'pauses',
+    model: 'leader-task',
+    seed: 4,
+    places: [{ function: 'announceLeaderTask', change: { returns: '() => {}' } }],
+  },
+  {
     id: 'sequence-forgets-count',
     says: 'A sequence gives a block of numbers again.',
     profile: 'pauses',
@@ -50,6 +58,32 @@ export const recipeBugs: readonly SeededBug[] = [
     model: 'workers',
     seed: 1,
     places: [{ function: 'enqueue', beside: 'takeItem', change: { condition: 'never' } }],
+  },
+  {
+    id: 'suspects-run-alone',
+    says: 'A lease holds one job that was lost twice, however many places it has.',
+    profile: 'pauses',
+    model: 'workers',
+    seed: 6,
+    places: [{ function: 'admit', beside: 'isSuspect', change: { condition: 'never' } }],
+  },
+  {
+    id: 'suspects-stay-together',
+    says: 'A job that kills its worker runs beside the same jobs every time.',
+    profile: 'pauses',
+    model: 'workers',
+    seed: 4,
+    places: [{ function: 'admit', beside: 'isSuspect', change: { returns: 'true' } }],
+  },
+  {
+    id: 'stop-makes-suspects',
+    says: 'A loss counts against a job although its worker had announced its stop.',
+    profile: 'pauses',
+    model: 'workers',
+    seed: 2,
+    places: [
+      { function: 'endLease', beside: 'expireLeases', change: { only: 'left', of: '&&', at: 3 } },
+    ],
   },
   {
     id: 'map-ignores-revision',

@@ -1,4 +1,4 @@
-// The seeded bugs in workflows, which the model of generated workflows finds.
+// The seeded bugs in workflows, which the models of workflows find.
 
 import type { SeededBug } from './bug.ts';
 
@@ -332,5 +332,55 @@ export const workflowBugs: readonly SeededBug[] = [
     model: 'workflows',
     seed: 1,
     places: [{ function: 'isSurelyAwaited', change: { returns: 'false' } }],
+  },
+  {
+    id: 'unsettled-run-is-evicted',
+    says: 'A run whose undo has failed is dropped like any other.',
+    profile: 'swarm',
+    model: 'workflow-limits',
+    seed: 2,
+    places: [{ function: 'evictOrSetAside', change: { condition: 'always' } }],
+  },
+  {
+    id: 'unsettled-run-goes-in-silence',
+    says: 'No finding says that an unsettled run was dropped.',
+    profile: 'swarm',
+    model: 'workflow-limits',
+    seed: 6,
+    places: [{ function: 'evictUnsettled', change: { without: 'lostUnsettled' } }],
+  },
+  {
+    id: 'dropped-run-frees-its-id',
+    says: 'The id of a run that was dropped starts another one.',
+    profile: 'swarm',
+    model: 'workflow-limits',
+    seed: 2,
+    places: [{ function: 'evict', beside: 'evictOrSetAside', change: { without: 'rememberId' } }],
+  },
+  {
+    id: 'full-node-refuses-workers',
+    says: 'A full memory refuses the writes that carry on accepted runs.',
+    profile: 'swarm',
+    model: 'workflow-limits',
+    seed: 3,
+    places: [{ function: 'memoryRefusalOf', change: { first: 'mayUseReserve = false;' } }],
+  },
+  {
+    id: 'reserve-has-no-end',
+    says: 'The writes of workers pass however full the heap is.',
+    profile: 'swarm',
+    model: 'workflow-limits',
+    seed: 5,
+    places: [
+      { function: 'announce', beside: 'measureMemory', change: { first: 'hasReserve = true;' } },
+    ],
+  },
+  {
+    id: 'full-node-sheds-nothing',
+    says: 'Ended runs are kept although they fill the memory.',
+    profile: 'swarm',
+    model: 'workflow-limits',
+    seed: 1,
+    places: [{ function: 'tickShedding', change: { returns: 'undefined' } }],
   },
 ];
