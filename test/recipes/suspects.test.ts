@@ -10,7 +10,7 @@ import type { Grant } from '../../src/recipes/queues/exchange.ts';
 import { countsOf } from '../../src/recipes/queues/operations.ts';
 import { troubleThresholds } from '../../src/recipes/watching/troubles.ts';
 import type { NodeCluster } from '../support/node-cluster.ts';
-import { recipeTest, switchedMachine } from '../support/recipe-stage.ts';
+import { recipeTest, type Stage, switchedMachine } from '../support/recipe-stage.ts';
 
 interface Story {
   readonly jobCount: number;
@@ -42,7 +42,7 @@ function played({ jobCount, attempts, jobSeconds, crashSeconds = Infinity, versi
     exchangeCount += 1;
     const request = { name: 'q', nodeId: 'a', leaseMs: 100, attempts, backoffMs: 0, failed: [] };
     const count = jobCount - running.size;
-    const asked = { ...request, token, turn: turn++, done, count };
+    const asked = { ...request, token, turn: turn++, done, count, knowsHeldBack: true };
     const grant = run('queue.exchange', asked) as Grant | undefined;
     for (const [id, attempt, value] of JSON.parse(grant?.jobs ?? '[]') as number[][]) {
       running.set(must(id, 'it has one'), { value: value ?? 0, since: seconds });
@@ -95,7 +95,7 @@ function runningAfterLosses(story: Partial<Story>, lossCount: number, isStopped 
 }
 
 test('suspects run side by side, in groups that halve with each further loss', () => {
-  assert.deepEqual(runningAfterLosses({}, 5), [12, 12, 6, 3, 1]);
+  assert.deepEqual(runningAfterLosses({}, 5), [12, 12, 6, 6, 3]);
   assert.deepEqual(runningAfterLosses({ version: 3 }, 2), [12, 1]);
 });
 
@@ -177,6 +177,24 @@ const versionsOf = (cluster: NodeCluster): unknown[] =>
   cluster.nodeIds.map((id) => cluster.node(id).status().partitions.at(-1)?.machineVersion);
 const never = (): Promise<void> => new Promise(() => {});
 
+/** Starts a worker whose timers stop once it has begun its jobs, and waits until its lease ends. */
+async function dieWithJobs(
+  { open, sleep, cluster }: Pick<Stage, 'open' | 'sleep' | 'cluster'>,
+  jobCount: number,
+  attempts: number,
+): Promise<void> {
+  let begunCount = 0;
+  const dying = open('b', {
+    setTimer: (ms, run) => cluster.time.setTimer(ms, () => begunCount === jobCount || run()),
+  });
+  function hang(): Promise<void> {
+    begunCount += 1;
+    return never();
+  }
+  dying.queue('q', { leaseMs: 1_000 }).work(hang, { concurrency: jobCount, attempts });
+  await sleep(2_000);
+}
+
 recipeTest('deployments make no suspects, even with three attempts', async (stage) => {
   const queue = stage.b.queue('q', { leaseMs: 1_000 });
   const options = { concurrency: 4, attempts: 3 };
@@ -193,25 +211,35 @@ recipeTest('deployments make no suspects, even with three attempts', async (stag
   assert.equal((await queue.counts()).taken, 4);
 });
 
+recipeTest('a worker that cannot take a suspect leaves it to one that can', async (stage) => {
+  const { a, c, sleep, cluster, open } = stage;
+  const options = { concurrency: 4, attempts: 3 };
+  const queue = a.queue('q', { leaseMs: 1_000 });
+  await Promise.all([1, 2].map((value) => queue.push(value)));
+  for (let count = 0; count < 2; count++) await dieWithJobs({ sleep, cluster, open }, 2, 3);
+  const begun: unknown[] = [];
+  queue.work(({ value }) => (value === 'quick' ? begun.push(value) : never()), options);
+  await sleep(8_000);
+  assert.deepEqual(await queue.counts(), { ready: 1, taken: 1, delayed: 0, failed: 0 });
+  const lastIndex = (): number => cluster.node('a').status().partitions[1]?.lastIndex ?? 0;
+  const before = lastIndex();
+  await sleep(2_000);
+  assert.ok(lastIndex() - before <= 12, 'it renews four times in a second, and asks once');
+  await queue.push('quick');
+  await sleep(50);
+  assert.deepEqual(begun, ['quick'], 'other jobs do not wait');
+  c.queue('q').work(never, options);
+  await sleep(50);
+  assert.equal((await queue.counts()).taken, 2);
+});
+
 for (const holdGeneration of [13, 14])
   recipeTest(
     `with holdGeneration ${holdGeneration}, waiting suspects ${holdGeneration === 13 ? 'change no version' : 'migrate the partition'}`,
     async ({ a, open, sleep, cluster }) => {
       const queue = a.queue('q', { leaseMs: 1_000 });
       await Promise.all([1, 2, 3, 4].map((value) => queue.push(value)));
-      for (let count = 0; count < 2; count++) {
-        // The worker dies, because its timers stop once it has begun all jobs.
-        let begunCount = 0;
-        const dying = open('b', {
-          setTimer: (ms, run) => cluster.time.setTimer(ms, () => begunCount === 4 || run()),
-        });
-        function hang(): Promise<void> {
-          begunCount += 1;
-          return never();
-        }
-        dying.queue('q', { leaseMs: 1_000 }).work(hang, { concurrency: 4 });
-        await sleep(2_000);
-      }
+      for (let count = 0; count < 2; count++) await dieWithJobs({ sleep, cluster, open }, 4, 10);
       assert.deepEqual(versionsOf(cluster), [2, 2, 2]);
       queue.work(never, { concurrency: 4 });
       await sleep(8_000);

@@ -11,7 +11,7 @@ import { timestampAt } from '../../src/time/timestamp.ts';
 import { type NodeCluster, type NodeClusterOptions, nodeCluster } from './node-cluster.ts';
 
 /** In a cluster of one node, `b` and `c` are `a`. */
-interface Stage extends Readonly<Record<'a' | 'b' | 'c', Recipes>> {
+export interface Stage extends Readonly<Record<'a' | 'b' | 'c', Recipes>> {
   readonly cluster: NodeCluster;
   readonly sleep: (ms: number) => Promise<void>;
   /** Opens further recipes on a node, as another process would. */

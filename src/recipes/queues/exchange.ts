@@ -11,6 +11,7 @@ import { anError } from '../error-text.ts';
 import { noteHeldBack } from '../jobs/ages.ts';
 import {
   countOffered,
+  countReady,
   dropItem,
   failItem,
   type QueueScope,
@@ -64,6 +65,8 @@ export interface WorkerExchange extends LeaseRequest, Retries {
   readonly unstarted?: number[] | undefined;
   /** How many jobs the worker can take. */
   readonly count: number;
+  /** The worker reads `heldBack` in the answer. Those of earlier releases do not. */
+  readonly knowsHeldBack?: boolean | undefined;
 }
 
 export interface Grant {
@@ -72,8 +75,10 @@ export interface Grant {
   readonly jobToken: number;
   /** The JSON of `[id, attempt, value][]`. One text is copied and sent faster than many objects. */
   readonly jobs: string;
-  /** How many jobs are still ready. */
+  /** How many jobs are still ready, besides `heldBack`. */
   readonly ready: number;
+  /** The suspects that this lease cannot take now. They stay ready for other workers. */
+  readonly heldBack?: number;
 }
 
 /** The result is undefined if the lease has ended before, or a new one would get no job. */
@@ -102,18 +107,20 @@ function runExchange(state: State, request: WorkerExchange, log: Log): Grant | u
   const token = request.token || openLease(scope, request);
   const batch = leaseOf(state, { name, token })?.batch;
   if (batch === undefined) return undefined;
+  let heldBack = 0;
   if (turn > batch.turn) {
     batch.turn = turn;
     endAttempts(scope, batch, request);
-    takeItems(scope, batch, countOffered(scope) === 0 ? 0 : request.count, log.timeMs);
+    heldBack = takeItems(scope, batch, request, log.timeMs);
   }
   if (batch.items.size === 0) state.leases.delete(token);
   const jobs = batch.lastIds.map((id) => {
     const item = batch.items.get(id);
     return `[${id},${item?.attempt},${item?.json}]`;
   });
-  const ready = countOffered(scope);
-  return { token, jobToken: batch.jobToken, jobs: `[${jobs.join()}]`, ready };
+  const ready = countOffered(scope) - heldBack;
+  const grant = { token, jobToken: batch.jobToken, jobs: `[${jobs.join()}]`, ready };
+  return heldBack === 0 ? grant : { ...grant, heldBack };
 }
 
 /** Returns 0 if no job is ready. @throws STATE_FULL */
@@ -140,24 +147,36 @@ function endAttempts(scope: QueueScope, { items }: StoredBatch, request: WorkerE
   }
 }
 
-function takeItems(scope: QueueScope, batch: StoredBatch, count: number, timeMs: number): void {
+/** @returns how many suspects it has left ready, at the end of the queue */
+function takeItems(
+  scope: QueueScope,
+  batch: StoredBatch,
+  request: WorkerExchange,
+  timeMs: number,
+): number {
   batch.lastIds = [];
+  const count = countOffered(scope) === 0 ? 0 : request.count;
   const placeCount = batch.items.size + count;
   let suspects: Suspects | undefined;
+  let heldBack = 0;
   for (let length = 0; batch.lastIds.length < count && length < exchangeLimits.lengthMax; ) {
-    const item = takeItem(scope);
+    const item = countReady(scope.queue) > heldBack ? takeItem(scope) : undefined;
     if (item === undefined) break;
-    length += item.json.length;
     if (isSuspect(item)) {
       suspects ??= new Suspects(batch, placeCount, scope.state.sharesSuspects && timeMs);
       if (!suspects.admit(item)) {
-        restoreItem(scope, item, suspectDelayMs);
         noteHeldBack(scope.queue, timeMs);
+        // A delay hides the job from the workers that could take it, for as long as this one is
+        // quicker than they are.
+        const staysReady = suspects.areShared && request.knowsHeldBack === true;
+        restoreItem(scope, item, staysReady ? 0 : suspectDelayMs);
+        if (staysReady) heldBack += 1;
         // If the jobs are short, delaying all other suspects too would let only one run per delay.
         if (suspects.areShared) continue;
         break;
       }
     }
+    length += item.json.length;
     batch.items.set(item.id, item);
     batch.lastIds.push(item.id);
   }
@@ -165,4 +184,5 @@ function takeItems(scope: QueueScope, batch: StoredBatch, count: number, timeMs:
   // previous holder.
   scope.state.lastToken += 1;
   batch.jobToken = scope.state.lastToken;
+  return heldBack;
 }

@@ -3,34 +3,20 @@
 // next, so a busy worker writes once for many jobs. A job costs no timer, and gets a signal of its
 // own only if its handler asks for one.
 
-import { type Context, ignoreFailure, send } from '../calls/context.ts';
+import { ignoreFailure, send } from '../calls/context.ts';
 import { waitFor } from '../calls/state-waits.ts';
 import type { HeldLease, Lease } from '../leases/lease.ts';
-import type { LeaseRequest } from '../leases/table.ts';
 import { errorText } from '../library.ts';
-import type { Retries } from '../state.ts';
 import { exchange, exchangeLimits, type Grant, type WorkerExchange } from './exchange.ts';
 import { LeasedJob } from './leased-job.ts';
 import { stopping } from './suspects.ts';
-import type { JobHandler, RunningJob } from './types.ts';
-
-/** The state of one worker. */
-export interface WorkerState<Value> {
-  readonly context: Context;
-  readonly request: LeaseRequest & Retries;
-  readonly handler: JobHandler<Value>;
-  readonly concurrency: number;
-  readonly report: (error: unknown, job?: RunningJob<Value>) => void;
-  readonly stopSignal: AbortSignal;
-  /** Handlers that have not ended, also those of leases that were lost. */
-  runningCount: number;
-  /** Whether the queue is thought to have a ready job. */
-  isReady: boolean;
-  /** Whether the last exchange had nothing to report, and got no job. */
-  wasEmpty: boolean;
-  /** Settles at the next change of these fields. Undefined while nobody waits for one. */
-  change: PromiseWithResolvers<void> | undefined;
-}
+import {
+  freeSlotsOf,
+  nextChangeOf,
+  noteChange,
+  noteGrant,
+  type WorkerState,
+} from './worker-state.ts';
 
 /** The work under one lease. `done`, `failed` and `unstarted` have the jobs yet to be reported. */
 interface LeaseWork extends Pick<WorkerExchange, 'done' | 'failed'> {
@@ -40,35 +26,6 @@ interface LeaseWork extends Pick<WorkerExchange, 'done' | 'failed'> {
   /** The running jobs that are not in their first attempt. */
   repeatedCount: number;
   hasAnnouncedStop: boolean;
-}
-
-export function nextChangeOf<Value>(worker: WorkerState<Value>): Promise<void> {
-  worker.change ??= Promise.withResolvers();
-  return worker.change.promise;
-}
-
-export function noteChange<Value>(worker: WorkerState<Value>): void {
-  worker.change?.resolve();
-  worker.change = undefined;
-}
-
-/** Notes what the answer to an exchange (its `Grant`) has told about the queue. */
-export function noteGrant<Value>(
-  worker: WorkerState<Value>,
-  { readyCount, wasEmpty }: { readonly readyCount: number; readonly wasEmpty: boolean },
-): void {
-  worker.isReady = readyCount > 0;
-  worker.wasEmpty = wasEmpty;
-  noteChange(worker);
-}
-
-/**
- * How many jobs the next exchange asks for. `isWriting`: the exchange is sent anyway, so it asks
- * even if the queue is thought to be empty.
- */
-export function freeSlotsOf<Value>(worker: WorkerState<Value>, isWriting = false): number {
-  if (worker.stopSignal.aborted || !(worker.isReady || isWriting)) return 0;
-  return Math.min(exchangeLimits.countMax, worker.concurrency - worker.runningCount);
 }
 
 /**
@@ -139,7 +96,9 @@ async function sendExchange<Value>(
   { signal }: Lease,
   request: WorkerExchange,
 ): Promise<Grant | undefined> {
-  const write = async () => ({ answer: await send(context, exchange, request) });
+  const write = async () => ({
+    answer: await send(context, exchange, { ...request, knowsHeldBack: true }),
+  });
   try {
     return (await write().catch(() => waitFor(context, { signal }, write))).answer;
   } catch (error) {
@@ -155,7 +114,7 @@ function startJobs<Value>(
   hasReported = false,
 ): void {
   const jobs = JSON.parse(grant.jobs) as [number, number, Value][];
-  noteGrant(worker, { readyCount: grant.ready, wasEmpty: jobs.length === 0 && !hasReported });
+  noteGrant(worker, grant, jobs.length === 0 && !hasReported);
   for (const fields of jobs) {
     // The worker may have given up meanwhile, or an earlier handler may have blocked the process.
     if (!work.lease.isHeld()) work.unstarted.push(fields[0]);
