@@ -246,6 +246,7 @@ export function nodeOf(layers: Layers): KommanderNode {
     _noteHttpCertificates: async (state) => noteHttpCertificates(layers.api, state),
     _unreadyReasons: async () => unreadyReasons(layers.api),
     _countLeaderTask: async (id, change) => countLeaderTask(layers.replicas, id, change),
+    _memoryStatus: async () => layers.replicas.memoryWatch.status,
     _cancelTimers: (timers, options) => cancelTimers(layers.api, timers, options),
     _migrateFirst: (order, options) => migrateFirst(layers.api, order, options),
     _timeMs: () => layers.time.steadyClock.wallMs(),

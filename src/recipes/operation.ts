@@ -7,8 +7,8 @@ import type { State } from './state.ts';
 
 /**
  * The versions of `recipeMachine`. Version 2 adds timers, schedules and queue workers; version 3
- * adds cancelling, promoting, pausing and draining jobs; version 4 lets suspects share a lease. A
- * partition migrates at the first command that needs it.
+ * adds cancelling, promoting, pausing and draining jobs; a partition migrates at the first command
+ * that needs it. Version 4 has no command of its own: it lets suspects share a lease.
  */
 export type Version = 1 | 2 | 3 | 4;
 

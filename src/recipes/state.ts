@@ -119,8 +119,6 @@ export interface StoredBatch extends Pick<Retries, 'attempts'> {
   jobToken: number;
   /** From version 4 on: since when the lease has had suspects without a break, if it has any. */
   suspectsSinceMs?: number;
-  /** From version 4 on: the worker has said that it is stopping. */
-  isStopping?: true;
 }
 
 export interface Retries {
@@ -140,7 +138,7 @@ export interface StoredItem extends Partial<Retries> {
   readonly json: string;
   /** How often the item was taken. */
   readonly attempt: number;
-  /** How many of its attempts have ended with the lease of a worker that was not stopping. */
+  /** How many of its attempts have ended with the lease of a worker. Absent if none has. */
   readonly lostCount?: number;
 }
 

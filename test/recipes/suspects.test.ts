@@ -71,7 +71,6 @@ function played({ jobCount, attempts, jobSeconds, crashSeconds = Infinity, versi
     pass,
     kill,
     lastAttempts,
-    announceStop: () => run('queue.stopping', { name: 'q', token }),
     state,
     push: (value: number) => run('queue.push', { name: 'q', value }),
     exchangeCount: () => exchangeCount,
@@ -83,11 +82,10 @@ function played({ jobCount, attempts, jobSeconds, crashSeconds = Infinity, versi
 }
 
 /** How many jobs run side by side three seconds after each of several losses. */
-function runningAfterLosses(story: Partial<Story>, lossCount: number, isStopped = false): number[] {
+function runningAfterLosses(story: Partial<Story>, lossCount: number): number[] {
   const queue = played({ jobCount: 12, attempts: 10, jobSeconds: 1_000, ...story });
   queue.pass(3);
   return Array.from({ length: lossCount }, () => {
-    if (isStopped) queue.announceStop();
     queue.kill();
     queue.pass(3);
     return queue.runningCount();
@@ -129,10 +127,6 @@ test('the first suspect runs alone for a second, also in a lease that has had su
   for (const at of ready.keys()) suspect(at);
   queue.pass(1);
   assert.equal(queue.runningCount(), 2);
-});
-
-test('the jobs of a worker that has announced its stop do not become suspects', () => {
-  assert.deepEqual(runningAfterLosses({ attempts: 6 }, 5, true), [12, 12, 12, 12, 12]);
 });
 
 test('a job that crashes its worker costs others two attempts, or half of them', () => {
@@ -195,22 +189,6 @@ async function dieWithJobs(
   await sleep(2_000);
 }
 
-recipeTest('deployments make no suspects, even with three attempts', async (stage) => {
-  const queue = stage.b.queue('q', { leaseMs: 1_000 });
-  const options = { concurrency: 4, attempts: 3 };
-  await Promise.all([1, 2, 3, 4].map((value) => queue.push(value)));
-  for (const version of [2, 4]) {
-    const worker = queue.work(never, options);
-    await stage.sleep(500);
-    await worker.stop({ timeoutMs: 500 });
-    await stage.sleep(1_500);
-    assert.deepEqual(versionsOf(stage.cluster), [version, version, version]);
-  }
-  queue.work(never, options);
-  await stage.sleep(200);
-  assert.equal((await queue.counts()).taken, 4);
-});
-
 recipeTest('a worker that cannot take a suspect leaves it to one that can', async (stage) => {
   const { a, c, sleep, cluster, open } = stage;
   const options = { concurrency: 4, attempts: 3 };
@@ -246,6 +224,8 @@ for (const holdGeneration of [13, 14])
       const [version, taken] = holdGeneration === 13 ? [2, 1] : [4, 4];
       assert.deepEqual(versionsOf(cluster), [version, version, version]);
       assert.equal((await queue.counts()).taken, taken);
+      const { findings } = await cluster.node('a').explain();
+      assert.ok(findings.every(({ cause }) => cause !== 'version-held-back'));
       const { wayBack } = await cluster.node('a').upgradeStatus();
       assert.equal(wayBack.generation, holdGeneration === 13 ? 6 : 14);
     },

@@ -76,16 +76,6 @@ export const recipeBugs: readonly SeededBug[] = [
     places: [{ function: 'admit', beside: 'isSuspect', change: { returns: 'true' } }],
   },
   {
-    id: 'stop-makes-suspects',
-    says: 'A loss counts against a job although its worker had announced its stop.',
-    profile: 'pauses',
-    model: 'workers',
-    seed: 2,
-    places: [
-      { function: 'endLease', beside: 'expireLeases', change: { only: 'left', of: '&&', at: 3 } },
-    ],
-  },
-  {
     id: 'map-ignores-revision',
     says: 'A map does not compare before it sets.',
     profile: 'pauses',

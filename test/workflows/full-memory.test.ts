@@ -16,6 +16,9 @@ const payroll = defineMachine({
     pay: command({ frees: true }, (_state, _input: void, context) =>
       context.send(bank.commands.deposit, payment),
     ),
+    order: command({ frees: true }, (_state, _input: void, context) =>
+      context.send(workflowMachine.commands.start, { workflow: 'page', id: 'sent' }),
+    ),
   },
 });
 const machines = { bank, payroll, workflows: workflowMachine };
@@ -81,8 +84,10 @@ test('accepted runs go on with their calls and children, until the reserve is us
   await assert.rejects(flows.signal(order, 'accepted', 'go', 1), refused);
   await assert.rejects(cluster.node('b').service(bank).deposit(payment), refused);
   await cluster.node('a').service(payroll).pay();
+  await cluster.node('a').service(payroll).order();
   await cluster.advance(3_000);
   assert.equal(await cluster.node('a').service(bank).balance('ada'), 1, 'other messages wait');
+  assert.equal(await flows.inspect(page, 'sent'), undefined);
   await flows.close();
 });
 
@@ -95,6 +100,8 @@ test("a worker in the full node's process takes few runs, until the node has roo
   flows.work([slow], quiet);
   await cluster.advance(3_000);
   assert.equal((await flows.counts())[0]?.running, 1);
+  await cluster.fill(0.7);
+  assert.equal((await flows.counts())[0]?.running, 1, 'it is still nearly full');
   await cluster.fill(0.5);
   assert.equal((await flows.counts())[0]?.running, 5);
   await flows.close({ timeoutMs: 0 });
@@ -104,10 +111,10 @@ test('ended runs stay if something else has filled the memory (slow)', async () 
   await using cluster = await withGauge();
   const flows = openWorkflows(cluster.node('a'));
   flows.work([page], quiet);
-  for (let count = 0; count < 11; count++) await flows.run(page, count >= 2).catch(() => {});
+  for (let count = 0; count < 32; count++) await flows.run(page, count >= 2).catch(() => {});
   await cluster.fill(0.83);
   for (let seconds = 0; seconds < 20; seconds++) await cluster.advance(1_000);
-  assert.equal((await flows.list()).length, 11);
+  assert.equal((await flows.list()).length, 32);
   assert.ok(!(await causesIn(cluster)).includes('runs-dropped'));
   await flows.close();
 });

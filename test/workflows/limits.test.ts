@@ -256,6 +256,7 @@ test('a worker replays a bounded number of runs at once for their unlisted signa
   const answer = Promise.withResolvers<undefined>();
   let [hear, askedCount] = [(_event: LinkEvent): void => {}, 0];
   const link = {
+    runCountMax: () => Infinity,
     clock: virtualClock(),
     listen: (listener: typeof hear) => {
       hear = listener;

@@ -9,7 +9,6 @@ export const endingKinds: ReadonlySet<string> = new Set([
   'schedule.finish',
   'queue.fail',
   'queue.exchange',
-  'queue.stopping',
 ]);
 const continuingKinds: ReadonlySet<string> = new Set([
   'lease.renew',

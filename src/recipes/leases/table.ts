@@ -116,8 +116,7 @@ function endLease(
   if (items !== undefined && scope !== undefined) {
     for (const item of items) {
       // `lostCount` lets workers detect a job that keeps crashing them (`queues/suspects.ts`).
-      const mayHaveCrashed = lease.batch !== undefined && !lease.batch.isStopping;
-      const lost = mayHaveCrashed && { lostCount: (item.lostCount ?? 0) + 1 };
+      const lost = lease.batch && { lostCount: (item.lostCount ?? 0) + 1 };
       if (isUnused) restoreItem(scope, item);
       else returnItem(scope, { ...item, ...lost }, lease.batch?.attempts);
     }

@@ -1,6 +1,6 @@
-// The "exchange", the command by which a queue worker reports the jobs that have ended and takes
-// new ones. All jobs that a worker holds (its `batch`) are under one lease, which exists as long as
-// it holds a job.
+// The "exchange", the only command that a queue worker writes. It reports the jobs that have ended
+// and takes new ones. All jobs that a worker holds (its `batch`) are under one lease, which exists
+// as long as it holds a job.
 //
 // If the answer to an exchange were lost, its jobs would stay in a lease whose holder does not know
 // of them. So the exchanges of a lease are numbered (`turn`). A worker that has no answer sends the

@@ -3,13 +3,12 @@
 // next, so a busy worker writes once for many jobs. A job costs no timer, and gets a signal of its
 // own only if its handler asks for one.
 
-import { ignoreFailure, send } from '../calls/context.ts';
+import { send } from '../calls/context.ts';
 import { waitFor } from '../calls/state-waits.ts';
 import type { HeldLease, Lease } from '../leases/lease.ts';
 import { errorText } from '../library.ts';
 import { exchange, exchangeLimits, type Grant, type WorkerExchange } from './exchange.ts';
 import { LeasedJob } from './leased-job.ts';
-import { stopping } from './suspects.ts';
 import {
   freeSlotsOf,
   nextChangeOf,
@@ -23,9 +22,6 @@ interface LeaseWork extends Pick<WorkerExchange, 'done' | 'failed'> {
   readonly unstarted: number[];
   readonly lease: Lease;
   runningCount: number;
-  /** The running jobs that are not in their first attempt. */
-  repeatedCount: number;
-  hasAnnouncedStop: boolean;
 }
 
 /**
@@ -37,20 +33,11 @@ export async function workUnderLease<Value>(
   heldLease: HeldLease<Grant>,
 ): Promise<void> {
   const { lease, grant, forget } = heldLease;
-  const work: LeaseWork = {
-    lease,
-    done: [],
-    failed: [],
-    unstarted: [],
-    runningCount: 0,
-    repeatedCount: 0,
-    hasAnnouncedStop: false,
-  };
+  const work: LeaseWork = { lease, done: [], failed: [], unstarted: [], runningCount: 0 };
   const endedCount = (): number => work.done.length + work.failed.length + work.unstarted.length;
   let hasLeaseEnded = false;
   startJobs(worker, work, grant);
   for (let turn = 1; work.runningCount > 0 || (endedCount() > 0 && !hasLeaseEnded); ) {
-    if (worker.stopSignal.aborted) announceStop(worker, work);
     if (
       hasLeaseEnded ||
       (endedCount() === 0 && (freeSlotsOf(worker) === 0 || lease.signal.aborted))
@@ -76,18 +63,6 @@ export async function workUnderLease<Value>(
     hasLeaseEnded = answer === undefined;
   }
   forget();
-}
-
-/**
- * A stop may leave handlers unfinished, which must not make their jobs suspects. It is announced at
- * its beginning, because the process may be killed before its end. One loss makes no suspect, so
- * first attempts need no such write.
- */
-function announceStop<Value>({ context, request }: WorkerState<Value>, work: LeaseWork): void {
-  if (work.hasAnnouncedStop || work.repeatedCount === 0) return;
-  work.hasAnnouncedStop = true;
-  const id = { name: request.name, token: work.lease.token };
-  send(context, stopping, id, { timeoutMs: request.leaseMs }).catch(ignoreFailure);
 }
 
 /** Resolves with undefined if the lease has ended, or is given up. */
@@ -129,10 +104,8 @@ async function runJob<Value>(
 ): Promise<void> {
   const { handler } = worker;
   const { id } = job;
-  const repeatedCount = Number(job.attempt > 1);
   worker.runningCount += 1;
   work.runningCount += 1;
-  work.repeatedCount += repeatedCount;
   try {
     await handler(job);
     work.done.push(id);
@@ -143,6 +116,5 @@ async function runJob<Value>(
   LeasedJob.end(job);
   worker.runningCount -= 1;
   work.runningCount -= 1;
-  work.repeatedCount -= repeatedCount;
   noteChange(worker);
 }

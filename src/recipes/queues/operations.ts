@@ -22,7 +22,6 @@ import { aName, aNumber, laterOperation, operation } from '../operation.ts';
 import type { State, StoredFailure, StoredItem, StoredQueue } from '../state.ts';
 import { add, addAll, push } from './add-commands.ts';
 import { defaultRetries, exchange } from './exchange.ts';
-import { stopping } from './suspects.ts';
 import type { QueueCounts, QueueSize } from './types.ts';
 
 interface QueueName {
@@ -109,7 +108,7 @@ export const listFailed: Operation<QueueName & { offset: number; limit: number }
     },
   );
 
-const freeing = [take, finish, fail, exchange, stopping, retryFailed, removeFailed];
+const freeing = [take, finish, fail, exchange, retryFailed, removeFailed];
 
 export const queueOperations: Operations = {
   commands: [push, add, addAll, wake, ...freeing],

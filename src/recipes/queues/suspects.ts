@@ -4,29 +4,15 @@
 // two are separated.
 //
 // Up to version 3 of the recipes' state machine, a lease holds one suspect. But most suspects have
-// only met two failures of their host. So from version 4 on they run side by side, in groups that
+// only met two deployments or failures. So from version 4 on they run side by side, in groups that
 // halve with each further loss. Each keeps the second half of its attempts for running without
-// other suspects.
+// other suspects. A worker's graceful stop proves nothing, because a crash handler may call it.
 
-import { aLeaseId, type LeaseId, leaseOf } from '../leases/table.ts';
-import { laterOperation, type Operation } from '../operation.ts';
 import type { StoredBatch, StoredItem } from '../state.ts';
 
 const suspectLostCount = 2;
 /** Milliseconds after which a suspect that its lease cannot take is offered again. */
 export const suspectDelayMs = 1_000;
-
-/**
- * Says that the worker of a lease is stopping. If the lease expires now, no job has crashed the
- * worker, and so none becomes a suspect.
- */
-export const stopping: Operation<LeaseId, void> = {
-  ...laterOperation('queue.stopping', aLeaseId, (state, id) => {
-    const batch = leaseOf(state, id)?.batch;
-    if (batch !== undefined) batch.isStopping = true;
-  }),
-  sinceVersion: 4,
-};
 
 export function isSuspect({ lostCount = 0 }: StoredItem): boolean {
   return lostCount >= suspectLostCount;

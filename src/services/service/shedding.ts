@@ -11,7 +11,8 @@ import type { Version } from './versions.ts';
 interface Shedding {
   /** The bytes of each kind of data that can go. The kind with the lowest rank goes first. */
   readonly sizesOf: (state: unknown) => readonly number[];
-  /** It runs for each key, with `{ key, rank }`. */
+  /** The inputs for `command` that drop half of one kind, at most one for each key. */
+  readonly plan: (state: unknown, rank: number, timeMs: number) => readonly { key: string }[];
   readonly command: string;
 }
 
@@ -27,13 +28,14 @@ export function sheddableBytesOf(
 
 /** Gives each key a timer of its own, so that no entry has to drop the data of all keys. */
 export function beginShedding(store: ServiceStore, version: Version, rank: number): void {
-  const command = sheddingOf(version)?.command;
-  if (command === undefined) return;
-  // The order of a map's keys depends on the partition's splits and merges, so they are sorted.
-  const keys = [...(store.state as ReadonlyMap<string, unknown>).keys()].sort();
-  for (const [at, key] of keys.entries()) {
-    const dueMs = store.header.timeMs + Math.floor((sheddingMs * at) / keys.length);
-    store.timers.set({ key, id: command, dueMs, command, input: encodeValue({ key, rank }) });
+  const shedding = sheddingOf(version);
+  if (shedding === undefined) return;
+  const { command, plan } = shedding;
+  const { timeMs } = store.header;
+  const inputs = plan(store.state, rank, timeMs);
+  for (const [at, input] of inputs.entries()) {
+    const dueMs = timeMs + Math.floor((sheddingMs * at) / inputs.length);
+    store.timers.set({ key: input.key, id: command, dueMs, command, input: encodeValue(input) });
   }
 }
 

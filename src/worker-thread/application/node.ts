@@ -85,6 +85,7 @@ export function nodeProxy(parts: ProxyParts): KommanderNode {
     _noteHttpCertificates: (state) => thread.call('_noteHttpCertificates', [state]),
     _unreadyReasons: () => thread.call('_unreadyReasons', []),
     _countLeaderTask: (...given) => thread.call('_countLeaderTask', given),
+    _memoryStatus: () => thread.call('_memoryStatus', []),
     _cancelTimers: (...given) => thread.call('_cancelTimers', given),
     _migrateFirst: (...given) => thread.call('_migrateFirst', given),
     _timeMs: () => settings.clock.monotonicMs() + Number(Atomics.load(thread.timeOffsetMs, 0)),

@@ -10,7 +10,7 @@ import type { Entering, Leaving } from './messages.ts';
 import { releasePlace, requestPlace } from './places.ts';
 import { ofRun, queries, timelineQuery } from './queries.ts';
 import { confirmPlace, type Recovered, recovered } from './recovery.ts';
-import { type Shedding, shed, sheddableSizesOf } from './retention.ts';
+import { planShedding, type Shedding, shed, sheddableSizesOf } from './retention.ts';
 import { cancel, freeRunId, retry, start } from './run-commands.ts';
 import { runAt, sweep, withOpenRuns } from './shard-runs.ts';
 import { relist, signal, signalOnce } from './signals.ts';
@@ -48,9 +48,13 @@ type Handler<Input, Result> = (state: State, input: Input, context: Context) => 
 const releaseTag: object = { [Symbol.for('kommander.workflows')]: true };
 /** After a recovery, the lost messages run again, and then this command runs in every shard. */
 const recoveryTag: object = { [Symbol.for('kommander.afterRecovery')]: 'recovered' };
-/** While a node's memory is full, this command runs in every shard. */
+/** While a node's memory is full, the node has the service drop ended runs. */
 const sheddingTag: object = {
-  [Symbol.for('kommander.shedding')]: { command: 'shed', sizesOf: sheddableSizesOf },
+  [Symbol.for('kommander.shedding')]: {
+    sizesOf: sheddableSizesOf,
+    plan: planShedding,
+    command: 'shed',
+  },
 };
 
 function commandsOf(version: number) {

@@ -12,7 +12,7 @@ import {
   WorkflowService,
 } from '../../../test/support/workflow-service.ts';
 import { droppedReportMs, healthOf } from './health.ts';
-import { sheddableSizesOf } from './retention.ts';
+import { planShedding, sheddableSizesOf } from './retention.ts';
 import type { Started } from './run-commands.ts';
 import { limits, shardOf } from './state.ts';
 import { backlogsOf, listOf } from './views.ts';
@@ -51,6 +51,14 @@ for (const size of [9_000, 50_000])
     fail(flows, names[5] ?? '', 2_000);
     assert.deepEqual(keptOf(flows), [1, 2, 3, 4, 5]);
   });
+
+test('a completed run counts towards the size limit, unless it exceeds that alone', (t) => {
+  lowerLimits(t, limits, { keptSizeMax: 10_000 });
+  const flows = new WorkflowService();
+  for (const [at, size] of [6_000, 6_000, 50_000, 100].entries())
+    flows.save(names[at] ?? '', 'completed', [done('s', { size })]);
+  assert.deepEqual(keptOf(flows), [1, 2, 3]);
+});
 
 test('of two runs beyond the size limit, the older goes, and the small ones stay', (t) => {
   lowerLimits(t, limits, { keptSizeMax: 10_000 });
@@ -115,23 +123,42 @@ for (const lowered of [{ unsettledCountMax: 2 }, { unsettledSizeMax: 3_000 }])
     assert.deepEqual(droppedIn(flows), []);
   });
 
-test('a full memory halves the completed runs, and only then the failed ones', () => {
+function shedHalf(flows: WorkflowService, rank: number): void {
+  for (const input of planShedding(flows.state, rank, flows.timeMs)) flows.send('shed', input);
+}
+
+test('a full memory drops the older half of one kind, and spares fresh and unsettled runs', () => {
   const flows = new WorkflowService();
-  const ends = [failToUndo, fail, fail, fail];
-  for (const [at, end] of ends.entries()) end(flows, names[at] ?? '', 20_000 - 1_000 * at);
+  for (const [at, end] of [failToUndo, fail, fail, fail].entries())
+    end(flows, names[at] ?? '', 20_000 - 1_000 * at);
   for (const name of names.slice(4, 8)) flows.save(name, 'completed', [], { result: 7 });
   flows.advance(limits.keptMsMin - 1);
-  flows.send('shed', { key, rank: 1 });
-  assert.deepEqual([keptOf(flows).length, droppedIn(flows)], [8, []]);
+  assert.deepEqual(planShedding(flows.state, 0, flows.timeMs), []);
+  flows.send('shed', { key, list: 'finished', count: 4 });
   flows.advance(1);
-  flows.send('shed', { key, rank: 0 });
+  flows.send('shed', { key, list: 'failed', count: 1 });
+  assert.deepEqual([keptOf(flows).length, droppedIn(flows)], [8, []]);
+  shedHalf(flows, 0);
   assert.deepEqual(keptOf(flows), [0, 1, 2, 3, 6, 7]);
   assert.equal((flows.command('start', names[4] ?? '') as Started).ending?.result, 7);
-  flows.send('shed', { key, rank: 1 });
-  assert.deepEqual(keptOf(flows), [0, 2, 3]);
-  const failedSize = flows.run(third).size + flows.run(names[3] ?? '').size;
-  assert.deepEqual(sheddableSizesOf(flows.state), [0, failedSize]);
+  shedHalf(flows, 1);
+  assert.deepEqual(keptOf(flows), [0, 3, 6, 7]);
+  assert.equal(sheddableSizesOf(flows.state)[1], flows.run(names[3] ?? '').size);
   assert.match(droppedIn(flows).join(), /^finished runs were dropped early/);
   flows.advance(droppedReportMs.shed);
   assert.deepEqual(droppedIn(flows), []);
+});
+
+test('half of the runs stay also if no shard has more than one', () => {
+  const flows = new WorkflowService();
+  const spread = [...'abcdef'];
+  for (const name of spread) {
+    fail(flows, name);
+    flows.advance(limits.keptMsMin);
+  }
+  shedHalf(flows, 1);
+  assert.deepEqual(
+    spread.filter((name) => flows.has(name)),
+    [...'def'],
+  );
 });

@@ -25,6 +25,8 @@ interface BoundedList {
   readonly list: RetainedRuns;
   readonly countMax: number;
   readonly sizeMax: number;
+  /** The largest run does not count towards `sizeMax` if it has more bytes than this. */
+  readonly exemptSize: number;
   readonly displace: (turn: Turn, run: Run) => void;
 }
 
@@ -46,7 +48,9 @@ export function keep(turn: Turn, run: Run): void {
   const list = listFor(turn.shard, run);
   if (turn.version <= 5) return keepAsBefore(turn, run, list);
   const { keptCountMax: countMax, keptSizeMax: sizeMax } = limits;
-  append(turn, run, { list, countMax, sizeMax, displace: evictOrSetAside });
+  // Nobody retries a completed run, so only one that could not be kept at all gets more room.
+  const exemptSize = run.status === 'failed' ? 0 : sizeMax;
+  append(turn, run, { list, countMax, sizeMax, exemptSize, displace: evictOrSetAside });
 }
 
 /**
@@ -64,10 +68,11 @@ function keepAsBefore(turn: Turn, run: Run, list: RetainedRuns): void {
 }
 
 /**
- * The largest run of a list does not count towards its size limit. Otherwise a run that takes most
- * of that room would be displaced by the next few small ones.
+ * Without the exemption of the largest run, one that takes most of a list's room would be displaced
+ * by the next few small ones.
  */
-function append(turn: Turn, run: Run, { list, countMax, sizeMax, displace }: BoundedList): void {
+function append(turn: Turn, run: Run, bounded: BoundedList): void {
+  const { list, countMax, sizeMax, exemptSize, displace } = bounded;
   const { shard } = turn;
   // Two such runs cannot both stay, and displacing the small ones before them would not help.
   if (run.size > sizeMax && list.size > sizeMax && largestOf(shard, list).size > sizeMax)
@@ -76,8 +81,11 @@ function append(turn: Turn, run: Run, { list, countMax, sizeMax, displace }: Bou
   list.size += run.size;
   if (list.largest !== undefined && run.size >= list.largest.size)
     list.largest = { key: run.key, size: run.size };
-  const isTooLarge = (): boolean =>
-    list.size > sizeMax && list.size - largestOf(shard, list).size > sizeMax;
+  function isTooLarge(): boolean {
+    if (list.size <= sizeMax) return false;
+    const { size } = largestOf(shard, list);
+    return size <= exemptSize || list.size - size > sizeMax;
+  }
   while (list.keys.size > countMax || isTooLarge()) displace(turn, oldestOf(shard, list));
   assert(list.keys.has(run.key), 'the newest run stays, so that its caller can ask for it');
 }
@@ -103,7 +111,13 @@ function evictOrSetAside(turn: Turn, run: Run): void {
   unlist(shard, run);
   shard.setAside ??= { keys: new Set(), size: 0 };
   const { unsettledCountMax: countMax, unsettledSizeMax: sizeMax } = limits;
-  append(turn, run, { list: shard.setAside, countMax, sizeMax, displace: evictUnsettled });
+  append(turn, run, {
+    list: shard.setAside,
+    countMax,
+    sizeMax,
+    exemptSize: 0,
+    displace: evictUnsettled,
+  });
 }
 
 /** The shard remembers the loss, for the finding `runs-dropped`. */
@@ -169,11 +183,11 @@ function listFor(shard: Shard, { status }: Run): RetainedRuns {
 /** The lists that give way to a full memory, in that order. */
 const sheddableLists = ['finished', 'failed'] as const;
 
-/** What the node tells a shard while memory is full. */
+/** Has a shard drop the oldest runs of one list. */
 export interface Shedding {
   readonly key: string;
-  /** A position in `sheddableLists`. */
-  readonly rank: number;
+  readonly list: (typeof sheddableLists)[number];
+  readonly count: number;
 }
 
 /** The bytes in each of `sheddableLists`. */
@@ -184,18 +198,40 @@ export function sheddableSizesOf(state: Shards): number[] {
 }
 
 /**
- * Runs while a node's memory is full. It drops the older half of one of `sheddableLists`, and all
- * of those before it.
+ * Selects the oldest runs that make up half of one kind in the partition. A shard cannot do that by
+ * itself, because with large runs it may have only one.
+ *
+ * @param rank a position in `sheddableLists`
  */
-export function shed(turn: Turn, { rank }: Shedding): void {
-  const { shard, context } = turn;
-  for (const [at, name] of sheddableLists.slice(0, rank + 1).entries()) {
-    const list = shard[name];
-    for (const sizeMax = at < rank ? 0 : list.size / 2; list.size > sizeMax; ) {
-      const run = oldestOf(shard, list);
-      if (context.timeMs - run.sinceMs < limits.keptMsMin) break;
-      evictOrSetAside(turn, run);
-      shard.shedAtMs = context.timeMs;
-    }
+export function planShedding(state: Shards, rank: number, timeMs: number): Shedding[] {
+  const list = must(sheddableLists[rank], 'the leader has got the rank from the sizes');
+  // The order of the shards depends on the partition's splits and merges.
+  const shards = [...state].sort(([one], [other]) => (one < other ? -1 : 1));
+  const runs = shards.flatMap(([key, shard]) =>
+    Array.from(shard[list].keys, (runKey) => ({ key, run: indexedRun(shard, runKey) })),
+  );
+  const counts = new Map<string, number>();
+  let restSize = (sheddableSizesOf(state)[rank] ?? 0) / 2;
+  for (const { key, run } of runs.sort((one, other) => one.run.sinceMs - other.run.sinceMs)) {
+    if (restSize <= 0 || isFresh(run, timeMs)) break;
+    restSize -= run.size;
+    counts.set(key, (counts.get(key) ?? 0) + 1);
   }
+  return Array.from(counts, ([key, count]) => ({ key, list, count }));
+}
+
+/** Runs from a timer while a node's memory is full. */
+export function shed(turn: Turn, { list, count }: Shedding): void {
+  const { shard, context } = turn;
+  for (const key of [...shard[list].keys].slice(0, count)) {
+    const run = indexedRun(shard, key);
+    // Runs may have left the list since the plan was made.
+    if (isFresh(run, context.timeMs)) return;
+    evictOrSetAside(turn, run);
+    if (!shard.runs.has(key)) shard.shedAtMs = context.timeMs;
+  }
+}
+
+function isFresh({ sinceMs }: Run, timeMs: number): boolean {
+  return timeMs - sinceMs < limits.keptMsMin;
 }

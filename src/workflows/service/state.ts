@@ -41,8 +41,8 @@ export const limits = {
   /** How many timers one command cancels. Any others fire later, and find no wait. */
   cancelledTimersMax: 2_000,
   /**
-   * How many failed runs a shard keeps, and how many bytes of them besides the largest. The same
-   * limits apply separately to its other finished runs.
+   * How many failed runs a shard keeps, and how many bytes of them. The same limits apply
+   * separately to its other finished runs. `retention.ts` says which run does not count.
    */
   keptCountMax: 2_048,
   keptSizeMax: 4 * 1_048_576,

@@ -34,6 +34,8 @@ import type { Api } from '../state/context.ts';
 
 /** Obstacles that are listed for one machine. A failed migration gives one for each partition. */
 const obstaclesMax = 32;
+/** No call needs a later version of a built-in machine, so what blocks one is no trouble. */
+const calledVersionMax = 3;
 
 /**
  * Reports the machines that this node has. One that is a plain `apply` function (`isPlain`) is left
@@ -76,7 +78,10 @@ export async function machineVersions(
     const ofOthers = behind.flatMap(({ partitionIds, obstacles }) =>
       partitions.some(comesWithRelease) || partitionIds.includes(ids[0] ?? 0) ? [] : obstacles,
     );
-    const status = withBackupNeeds(api, versionsOf(memberFacts, { machine, ids, ofOthers }));
+    const status = withBackupNeeds(
+      api,
+      versionsOf(memberFacts, { machine, ids, ofOthers, isBuiltIn }),
+    );
     const builds = buildsOf(api, ids[0] ?? 0, status);
     const versions = { ...status, ...(builds && { builds }), ...(progress && { progress }) };
     const isPlain = partitions.every(({ versionState }) => versionState?.facts.isPlain);
@@ -150,16 +155,18 @@ function versionsOf(
     machine,
     ids,
     ofOthers,
+    isBuiltIn,
   }: {
     readonly machine: string;
     readonly ids: readonly PartitionId[];
     readonly ofOthers: readonly VersionObstacle[];
+    readonly isBuiltIn: boolean;
   },
 ): MachineVersions {
   // `planSwitch` gives a partition's present version, and the obstacles to its switch.
   const plans = ids.map((partitionId) => ({
     partitionId,
-    ...planSwitch(memberFacts, partitionId),
+    ...planSwitch(memberFacts, partitionId, isBuiltIn ? calledVersionMax : Infinity),
   }));
   const highestVersion = plans.reduce((most, { version }) => Math.max(most, version), 0);
   const isFirstSwitchDue =

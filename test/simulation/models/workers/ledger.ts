@@ -8,7 +8,6 @@ import type { ModelRun } from '../support/model.ts';
 
 export const ledgerCounters = {
   shared: 'suspects that a lease took beside another one',
-  announced: 'leases that expired after their worker had announced its stop',
   victim: 'attempts that were lost because another job had killed the worker',
 } as const;
 
@@ -41,7 +40,6 @@ export interface LongJob {
 interface Lease {
   turn: number;
   renewalCount: number;
-  isStopping: boolean;
   /** The value of the job that has killed its worker. */
   killer?: number;
 }
@@ -65,7 +63,6 @@ export function noteCommand(ledger: Ledger, command: Command, result: unknown): 
   const { kind, token } = command;
   const lease = ledger.leases.get(token);
   if (kind === 'lease.renew' && lease !== undefined && result === true) lease.renewalCount += 1;
-  if (kind === 'queue.stopping' && lease !== undefined) lease.isStopping = true;
   const hasExpired = kind === 'lease.expire' && command.renewalCount === lease?.renewalCount;
   if (hasExpired || kind === 'lease.release') endLease(ledger, command);
   if (command.name !== queueName || result === undefined) return;
@@ -108,7 +105,7 @@ function isSuspect({ lostCount }: LongJob): boolean {
 
 function noteExchange(ledger: Ledger, asked: WorkerExchange, grant: Grant): void {
   const { jobs, leases, attempts } = ledger;
-  const lease = leases.get(grant.token) ?? { turn: -1, renewalCount: 0, isStopping: false };
+  const lease = leases.get(grant.token) ?? { turn: -1, renewalCount: 0 };
   leases.set(grant.token, lease);
   if (asked.turn <= lease.turn) return;
   lease.turn = asked.turn;
@@ -134,12 +131,9 @@ function endLease(ledger: Ledger, { token, isUnused }: Command): void {
   leases.delete(token);
   const held = jobs.filter((job) => job.lease === lease);
   if (isUnused) return held.forEach(restore);
-  const { isStopping, killer } = lease;
-  if (isStopping) run.count('announced');
+  const { killer } = lease;
   for (const job of held) {
     Object.assign(job, { status: job.attempt < attempts ? 'waiting' : 'failed', lease: undefined });
-    // The stop would have cost this attempt too.
-    if (isStopping) continue;
     job.lostCount += 1;
     if (killer === undefined || killer === job.value) continue;
     run.count('victim');

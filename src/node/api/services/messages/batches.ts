@@ -244,11 +244,16 @@ async function write(
     if (!isRelayCurrent(api, relay)) return undefined;
     const partition = partitionOf(replicas, recipient.partitionId);
     // Runs that were accepted wait for their calls and children, and for the answers.
-    const isOfRuns = [relay.partition, partition].some((it) => it.versionState?.facts.isWorkflows);
+    const hasAnswer = batch.messages.some(({ refusal }) => refusal !== undefined);
+    const isOfRuns = isWorkflows(relay.partition) || (isWorkflows(partition) && hasAnswer);
     checkRoom(replicas, partition, checked, isOfRuns);
     const submit = isWrittenHere(replicas, partition) ? writeHere : writeThere;
     return await submit(replicas, partition, checked, routedVersion(replicas, partition.id));
   });
+}
+
+function isWorkflows({ versionState }: Relay['partition']): boolean {
+  return versionState?.facts.isWorkflows === true;
 }
 
 /**

@@ -11,9 +11,10 @@ import { mayAppendSteps, noteStepFailed, submitStep } from './steps.ts';
 /**
  * By rank: a kind of data stays while it takes at most this share of the limit. Something else has
  * then filled the memory, and dropping the data would not help. The share of completed runs is well
- * below the reserve, which those that complete on a full node would otherwise use up.
+ * below the reserve, which those that complete on a full node would otherwise use up. A failed run
+ * may still be retried, so these go only if they are a main cause.
  */
-const keptShares = [1 / 64, 1 / 16];
+const keptShares = [1 / 64, 1 / 4];
 
 /** Called at every tick. */
 export function tickShedding(replicas: Replicas): void {
