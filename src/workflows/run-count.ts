@@ -1,9 +1,8 @@
 // A worker in a node's process keeps its runs in that node's memory. While the memory is full, the
 // accepted runs go on within a small reserve, which a worker with its whole concurrency could use
-// up, or even overrun. So once the node has been full, a worker takes fewer runs at a time whenever
-// it is nearly full.
+// up, or even overrun. So once the node has been full, a worker takes only as many runs as fit into
+// half of the room that is left.
 
-import { fullnessMarks } from '../base/thresholds.ts';
 import type { Clock, MemoryStatus } from '../index.ts';
 
 /** Every node has this private method. `status` would block while a worker thread is busy. */
@@ -11,11 +10,10 @@ interface OwnMethods {
   _memoryStatus?(): Promise<MemoryStatus>;
 }
 
-/**
- * A run in a step may hold a few copies of values of 256 KiB, and the reserve is about a twentieth
- * of the limit. So each run needs this many bytes of the limit.
- */
-const limitBytesPerRun = 32 * 1_048_576;
+/** A run in a step may hold a few copies of values of 256 KiB. */
+const bytesPerRun = 1_048_576;
+/** The share of the limit that runs may take on a full node, whose reserve is about a twentieth. */
+const shareMin = 1 / 32;
 /** Milliseconds after an answer before the node is asked again. */
 const keptMs = 100;
 
@@ -28,9 +26,9 @@ export function runCountMaxOn(node: object, clock: Clock): () => number {
     countMax = Infinity;
     if (process === undefined || nearestLimit === 'quota') return;
     hasBeenFull ||= isRefusing;
-    if (!hasBeenFull || fullness < fullnessMarks.nearlyFull) return;
+    if (!hasBeenFull) return;
     const limitBytes = Math.min(process.heapLimitBytes, process.residentLimitBytes);
-    countMax = Math.ceil(limitBytes / limitBytesPerRun);
+    countMax = Math.ceil((Math.max(shareMin, (1 - fullness) / 2) * limitBytes) / bytesPerRun);
   }
 
   return () => {

@@ -101,8 +101,8 @@ test("a worker in the full node's process takes few runs, until the node has roo
   await cluster.advance(3_000);
   assert.equal((await flows.counts())[0]?.running, 1);
   await cluster.fill(0.7);
-  assert.equal((await flows.counts())[0]?.running, 1, 'it is still nearly full');
-  await cluster.fill(0.5);
+  assert.equal((await flows.counts())[0]?.running, 1, 'there is still little room');
+  await cluster.fill(0.1);
   assert.equal((await flows.counts())[0]?.running, 5);
   await flows.close({ timeoutMs: 0 });
 });
