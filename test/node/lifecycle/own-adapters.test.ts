@@ -62,6 +62,13 @@ test('options may be inherited getters', async () => {
   assert.deepEqual(node.partitionIds(), [0, 1, 2]);
 });
 
+test('an inherited secret is not ignored beside the option data', async () => {
+  const options = { ...loneOptions(), data: 'unused' };
+  Object.setPrototypeOf(options, { secret: 'x'.repeat(40) });
+  const opening = openNode(options).then((node) => node.close());
+  await assert.rejects(opening, { code: 'INVALID_OPTION', details: { option: 'secret' } });
+});
+
 for (const [option, make] of [
   ['transport', () => memoryNetwork().transport()],
   ['transport', () => restTransport()],
