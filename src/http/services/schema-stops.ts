@@ -65,6 +65,16 @@ export function runStoppably<Result>(
   }
 }
 
+/**
+ * Whether an input may be accepted in spite of an issue in this part of Valibot. An issue that
+ * expects a date or bigint may be converted away (`plain-input.ts`), and a raw action can add any.
+ */
+function mayForgive(part: Part): boolean {
+  if ('fallback' in part || /^(Date|bigint)$/.test(String(part.expects))) return true;
+  const steps = [part, ...((part.pipe ?? []) as Part[])];
+  return steps.some(({ type }) => /^(union|variant|lazy|raw_\w+)$/.test(String(type)));
+}
+
 function partsOf(root: Part): Part[] {
   const parts = new Set([root]);
   for (const part of parts) {
@@ -136,6 +146,9 @@ function stepOfValibot(this: Part, check: Check, dataset: unknown, config: Conte
   if (!starting || starting.root !== this || runKey in config)
     return check.call(this, dataset, config);
   const { run } = starting;
+  const parts = partsOf(this);
+  // If any issue refuses the whole input, the first one is enough.
+  const endsAtIssue = parts.length < partsMax && !parts.some(mayForgive);
   const failure = Promise.withResolvers();
   // A list that is broken off drops the promises of its items, so they must never reject.
   run.fail = (error) => new Promise(() => failure.reject(error));
@@ -143,7 +156,7 @@ function stepOfValibot(this: Part, check: Check, dataset: unknown, config: Conte
     ...config,
     [runKey]: run,
     get abortEarly() {
-      return run.mustStop() || config.abortEarly;
+      return endsAtIssue || run.mustStop() || config.abortEarly;
     },
   });
   return this.async ? Promise.race([result, failure.promise]) : result;

@@ -184,12 +184,29 @@ for (const [name, input] of Object.entries(counting))
 
 test('all dates of a long list in plain JSON are converted, whichever type expects them', async () => {
   const dates = Array.from({ length: wideValuesMin + 1 }, (_, at) => new Date(at));
-  for (const input of [v.array(v.date()), v.array(v.instance(Date))]) {
+  const checked = v.pipe(
+    v.unknown(),
+    v.rawCheck(({ dataset, addIssue }) => {
+      if (!(dataset.value instanceof Date)) addIssue({ expected: 'Date' });
+    }),
+  );
+  for (const input of [v.array(v.date()), v.array(v.instance(Date)), v.array(checked)]) {
     const parsed = await authorizeJsonInput(
       () => dates.map((date) => date.toJSON()),
       (given) => parsedWithinBudget({ options: { input } } as never, given),
     );
     assert.deepEqual(parsed.value, dates);
+  }
+});
+
+test('Valibot stops at the first wrong item of a long list, if nothing can forgive it', () => {
+  const list = Array(Math.ceil(wideValuesMin)).fill('wrong');
+  for (const item of [v.number(), v.instance(Uint8Array)]) {
+    const operation = { options: { input: v.array(item) } } as never;
+    assert.throws(
+      () => parsedWithinBudget(operation, list),
+      ({ cause }: Error) => (cause as { issues: unknown[] }).issues.length === 1,
+    );
   }
 });
 
