@@ -161,6 +161,28 @@ test('subscriptions that catch up take turns, and each reads past other keys in 
   assert.deepEqual(new Set(pageCounts.values()), new Set([1]));
 });
 
+test('a subscription from now does not wait behind those that catch up (slow)', async (t) => {
+  const roomy = countersOf({ keptBytes: 2 ** 24 });
+  await using cluster = await opened(roomy, { nodes: 1 });
+  const node = cluster.node('a');
+  await cluster.drive(node.service(roomy).add('first'));
+  // Each turn takes 10 ms, as in a busy process, so the others need two seconds.
+  t.mock.method(cluster.time, 'defer', (callback: () => void) => {
+    cluster.time.setTimer(10, callback);
+  });
+  for (let at = 0; at < 100 * pagesPerTurnMax; at++)
+    follow(node.subscribe(roomy, { key: `reader ${at}` }));
+  const options = [{ from: 'now' }, { from: 'now', key: 'new' }] as const;
+  const followed = options.map((each) => follow(node.subscribe(roomy, each)));
+  await cluster.run(100);
+  await cluster.drive(node.service(roomy).add('new'));
+  await cluster.run(200);
+  assert.deepEqual(
+    followed.map(({ items }) => items.length),
+    [1, 1],
+  );
+});
+
 test('subscriptions that resume begin in groups, and those from now begin at once (slow)', async (t) => {
   const roomy = countersOf({ keptBytes: 2 ** 24 });
   await using cluster = await opened(roomy, { nodes: 1 });

@@ -68,6 +68,8 @@ async function* readItems(
   const scopedAccess = key === undefined ? access : narrowedToKey(access, key);
   const subscription = subscriptionOf(scopedAccess, settings, runner);
   const { alarms } = subscription;
+  /** Its first position, if it begins now, and so has nothing to catch up on. */
+  let newPlace: SubscriptionPosition | undefined;
   // A shared reader may outlive this subscriber, so it reads with a subscription of its own.
   const steps: Steps = (place, signal, onWait) => {
     const sharedSettings = {
@@ -79,16 +81,21 @@ async function* readItems(
       ...subscriptionOf(scopedAccess, sharedSettings, runner),
       unbound: [...place.unbound],
     };
+    const isNew = place === newPlace;
     return key === undefined
-      ? pagesOfAllKeys(shared)
-      : pagesOfOneKey(shared, { access, key, onWait });
+      ? pagesOfAllKeys(shared, isNew)
+      : pagesOfOneKey(shared, { access, key, onWait, isNew });
   };
   try {
-    if (mayBeginLater(settings)) await turnForPage(access, false);
+    const isPaced = mayBeginLater(settings);
+    if (isPaced) await turnForPage(access, false);
     await beginSubscription(subscription, { needsUpgrade: false });
     if (settings.state !== undefined) yield* stateItems(subscription, settings.state);
-    if ((settings.consumer ?? settings.hold) === undefined)
-      return yield* sharedItems(access, settings, positionOf(subscription), steps);
+    if ((settings.consumer ?? settings.hold) === undefined) {
+      const first = positionOf(subscription);
+      if (!isPaced) newPlace = first;
+      return yield* sharedItems(access, settings, first, steps);
+    }
     for (;;) yield* turnItems(subscription, await nextRange(subscription));
   } finally {
     alarms.close();
@@ -157,13 +164,17 @@ function consumePage(subscription: Subscription, page: ReadPage): Step {
   return { records: [...pageRecords(subscription, page)], place: positionOf(subscription) };
 }
 
-async function* pagesOfAllKeys(subscription: Subscription): AsyncGenerator<Step, never> {
+async function* pagesOfAllKeys(
+  subscription: Subscription,
+  isNew: boolean,
+): AsyncGenerator<Step, never> {
   const { access, alarms, limits } = subscription;
   try {
-    for (let page: ReadPage | undefined; ; ) {
+    for (let isUpToDate = isNew; ; ) {
       const range = await alarms.next(limits.signal);
-      await turnForPage(access, page?.isLast === true);
-      page = await readPage(subscription, range, 'records');
+      await turnForPage(access, isUpToDate);
+      const page = await readPage(subscription, range, 'records');
+      isUpToDate = page?.isLast === true;
       // At the journal's end, read again after the partition's next entry; otherwise at once.
       if (page?.isLast) alarms.markDueAfter(range, page.index);
       else alarms.markDue(range);
@@ -189,10 +200,12 @@ async function* pagesOfOneKey(
     access: fullAccess,
     key,
     onWait,
+    isNew,
   }: {
     readonly access: ServiceAccess;
     readonly key: string;
     readonly onWait: Parameters<Steps>[2];
+    readonly isNew: boolean;
   },
 ): AsyncGenerator<Step, never> {
   const { access, journals, cursor, limits } = subscription;
@@ -226,7 +239,8 @@ async function* pagesOfOneKey(
       journals.noteIndex(currentWatch().range.partitionId, currentWatch().index);
       for (let page: ReadPage | undefined; !page?.isLast; ) {
         // A watch that has gone on has missed nothing.
-        await turnForPage(access, page === undefined && currentWatch() === earlierWatch);
+        const isCurrent = earlierWatch === undefined ? isNew : currentWatch() === earlierWatch;
+        await turnForPage(access, page === undefined && isCurrent);
         const range = must(access.keys.ranges()[0], 'a key has an owner');
         const isSameRange =
           previousWatch?.range.partitionId === range.partitionId &&
