@@ -27,7 +27,7 @@ const heapLimitBytes = 1_000_000_000;
 async function loadRelease(directory: string): Promise<Release> {
   const files = ['index.ts', 'recipes/index.ts', 'workflows/index.ts'];
   const modules = files.map((file) => import(pathToFileURL(join(directory, 'src', file)).href));
-  return Object.assign({}, ...(await Promise.all(modules))) as Release;
+  return Object.assign({}, ...((await Promise.all(modules)) as object[])) as Release;
 }
 
 test('workflows and queues keep their versions beside release 0.11.0, and switch after it (slow)', async (t) => {
@@ -57,9 +57,13 @@ test('workflows and queues keep their versions beside release 0.11.0, and switch
   }
   const [node, old] = await Promise.all([start('a', present), start('b', released)]);
   const [flows, tools] = [present.openWorkflows(node), present.openRecipes(node)];
-  const versions = () => node.status().partitions.flatMap((each) => each.machineVersion ?? []);
+  const versions = (): number[] =>
+    node
+      .status()
+      .partitions.flatMap((each) => each.machineVersion ?? [])
+      .sort((one, other) => one - other);
   const queue = tools.queue('videos', { leaseMs: 1_000 });
-  const idle = present.defineWorkflow('idle', () => 1);
+  const idle = present.defineWorkflow('idle', async () => 1);
 
   /** Stops a worker while all jobs run, or those that it may take. */
   async function deploy(): Promise<void> {
@@ -76,7 +80,7 @@ test('workflows and queues keep their versions beside release 0.11.0, and switch
     for (const id of node.partitionIds()) await node.transferLeadership(id, leader, wait);
     await deploy();
   }
-  assert.deepEqual(versions().sort(), [2, 5]);
+  assert.deepEqual(versions(), [2, 5]);
   for (const id of node.partitionIds().slice(1))
     assert.equal((await node.verify(id, wait)).outcome, 'equal');
 
@@ -88,7 +92,7 @@ test('workflows and queues keep their versions beside release 0.11.0, and switch
     const isRefused = (): Promise<boolean> =>
       service.start({ workflow: 'idle', id: 'probe' }).then(
         () => setTimeout(50, false),
-        (error: { code: string }) => error.code === 'MEMORY_FULL',
+        (error: unknown) => (error as { code: string }).code === 'MEMORY_FULL',
       );
     heapShares[nodeId] = 0.83;
     await until('starts are refused', isRefused);
@@ -98,7 +102,7 @@ test('workflows and queues keep their versions beside release 0.11.0, and switch
 
   await start('b', present);
   queue.work(() => new Promise(() => {}), { concurrency: 3, attempts: 100 });
-  await until('both have switched', () => versions().sort().join() === '4,6');
+  await until('both have switched', () => versions().join() === '4,6');
   assert.equal(await flows.run(idle, undefined, wait), 1);
   await flows.close({ timeoutMs: 0 });
   await node.close();

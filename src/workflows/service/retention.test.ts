@@ -151,7 +151,7 @@ test('a full memory drops the older half of one kind, and spares fresh and unset
 
 test('half of the runs stay also if no shard has more than one', () => {
   const flows = new WorkflowService();
-  const spread = [...'abcdef'];
+  const spread = ['a', 'b', 'c', 'd', 'e', 'f'];
   for (const name of spread) {
     fail(flows, name);
     flows.advance(limits.keptMsMin);
@@ -159,6 +159,6 @@ test('half of the runs stay also if no shard has more than one', () => {
   shedHalf(flows, 1);
   assert.deepEqual(
     spread.filter((name) => flows.has(name)),
-    [...'def'],
+    ['d', 'e', 'f'],
   );
 });

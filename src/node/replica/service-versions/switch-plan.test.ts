@@ -39,7 +39,12 @@ test('a member that knows the numbers, and has other code under one, prevents th
 
 test('a member of an earlier release blocks only the versions of a built-in machine that it lacks', () => {
   const replica = { version: 2, confIndex: 1, replicaIds: [1, 2] };
-  const facts = { oldestVersion: 1, newestVersion: 4, isBuiltIn: true, replica } as CodeFacts;
+  const facts = {
+    oldestVersion: 1,
+    newestVersion: 4,
+    isBuiltIn: true,
+    replica,
+  } as unknown as CodeFacts;
   const members = [
     { nodeId: 'a', replicaId: 1, contact: 'heard', facts: new Map([[1, facts]]) },
     { nodeId: 'b', replicaId: 2, contact: 'down', facts: undefined },
