@@ -123,9 +123,12 @@ export function linkOf(
   };
 }
 
+/** A holder has one of these under way for each lease, and the number of leases is bounded. */
+const leaseKinds: ReadonlySet<string> = new Set(['lease.renew', 'lease.release']);
+
 function urgencyOf(call: OperationCall): object | undefined {
   if (!isUrgent(call)) return undefined;
-  return { _isUrgent: call.kind === 'lease.renew' ? 'always' : true };
+  return { _isUrgent: leaseKinds.has(call.kind) ? 'always' : true };
 }
 
 function lacksQuorum(node: KommanderNode, partition: NodeLink['partition']): boolean {

@@ -95,6 +95,30 @@ test('a lease is renewed although other urgent writes keep their bound filled', 
   await offered.end();
 });
 
+test('more locks than the bound of urgent writes are released ahead of an overload', async (t) => {
+  const cluster = await loadedCluster(t, { kind: 'map', at: 'a', costMs: 4, isOnDisk: true });
+  const { loop, write } = must(cluster.sites[0], 'a has callers');
+  const recipes = await cluster.drive(
+    cluster.on('a', async (node) => openRecipes(node, { clock: loop })),
+  );
+  const acquire = (_: unknown, at: number) => recipes.lock(`${at}`, { leaseMs: 60_000 }).acquire();
+  const leases = await cluster.drive(
+    loop.run(() => Promise.all(Array.from({ length: 800 }, acquire))),
+  );
+  let writtenCount = 0;
+  const writeOne = () => write(0).then(() => (writtenCount += 1));
+  // Twice what the disks can store.
+  for (let round = 0; round < 32; round++) {
+    void loop.run(() => Promise.allSettled(Array.from({ length: 125 }, writeOne)));
+    await cluster.time.run(250);
+  }
+  writtenCount = 0;
+  await cluster.drive(loop.run(() => Promise.all(leases.map((lease) => lease.release()))));
+  assert.ok(writtenCount < 500, `the releases have waited for ${writtenCount} writes`);
+  await cluster.time.run(15_000);
+  await cluster.drive(loop.run(() => recipes.close()));
+});
+
 test('a renewal shares no session with urgent writes that exceed their bound', async (t) => {
   const cluster = await loadedCluster(t, { kind: 'command', at: 'a', costMs: 1 });
   const { loop, write } = must(cluster.sites[0], 'a has callers');
