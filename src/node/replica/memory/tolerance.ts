@@ -23,7 +23,7 @@ const slack = 0.03;
 /**
  * While the states are small, no write is refused below this fullness, so the application may fill
  * its memory slowly. With larger states, writes are always refused from here on, so that restarts
- * do not raise the threshold step by step.
+ * do not raise the threshold step by step. The reserve for accepted work ends here too.
  */
 export const toleratedFullness = 1.06;
 
