@@ -112,6 +112,14 @@ test('a suspect that must be alone joins no others, and all that wait cost one w
   assert.deepEqual([queue.runningCount(), queue.exchangeCount() - before], [2, 5]);
 });
 
+test('an exchange leaves only a bounded number of suspects ready', () => {
+  const queue = played({ jobCount: 200, attempts: 3, jobSeconds: 1_000 });
+  const { ready } = must(queue.state.queues.get('q'), 'it has jobs');
+  for (const [at, item] of ready) ready.set(at, { ...item, lostCount: 2, attempt: 2 });
+  queue.pass(3);
+  assert.deepEqual(queue.counts(), { ready: 64, taken: 1, delayed: 135, failed: 0 });
+});
+
 test('the first suspect runs alone for a second, also in a lease that has had suspects before', () => {
   const queue = played({ jobCount: 4, attempts: 10, jobSeconds: 5 });
   const { ready } = must(queue.state.queues.get('q'), 'it has jobs');

@@ -16,9 +16,11 @@ const payroll = defineMachine({
     pay: command({ frees: true }, (_state, _input: void, context) =>
       context.send(bank.commands.deposit, payment),
     ),
-    order: command({ frees: true }, (_state, _input: void, context) =>
-      context.send(workflowMachine.commands.start, { workflow: 'page', id: 'sent' }),
-    ),
+    order: command({ frees: true }, (_state, count: number, context) => {
+      for (let id = 0; id < count; id++)
+        context.send(workflowMachine.commands.start, { workflow: 'sent', id: `${id}` });
+    }),
+    count: command({}, () => 7),
   },
 });
 const machines = { bank, payroll, workflows: workflowMachine };
@@ -72,6 +74,7 @@ test('accepted runs go on with their calls and children, until the reserve is us
     return await flow.child('page', page, false);
   });
   await flows.start(order, undefined, { id: 'accepted' });
+  await flows.start('ask', undefined, { id: 'accepted' });
   await cluster.fill(0.86);
   flows.work([order, page], quiet);
   await cluster.advance(3_000);
@@ -84,10 +87,15 @@ test('accepted runs go on with their calls and children, until the reserve is us
   await assert.rejects(flows.signal(order, 'accepted', 'go', 1), refused);
   await assert.rejects(cluster.node('b').service(bank).deposit(payment), refused);
   await cluster.node('a').service(payroll).pay();
-  await cluster.node('a').service(payroll).order();
+  await cluster.node('a').service(payroll).order(300);
   await cluster.advance(3_000);
   assert.equal(await cluster.node('a').service(bank).balance('ada'), 1, 'other messages wait');
-  assert.equal(await flows.inspect(page, 'sent'), undefined);
+  assert.equal(await flows.inspect('sent', '0'), undefined);
+  // The answer to a call comes behind those starts.
+  flows.work([
+    defineWorkflow('ask', (flow) => flow.call('count', payroll.commands.count, undefined)),
+  ]);
+  assert.equal(await flows.result('ask', 'accepted', { timeoutMs: 20_000 }), 7);
   await flows.close();
 });
 
@@ -101,7 +109,17 @@ test("a worker in the full node's process takes few runs, until the node has roo
   await cluster.advance(3_000);
   assert.equal((await flows.counts())[0]?.running, 1);
   await cluster.fill(0.7);
-  assert.equal((await flows.counts())[0]?.running, 1, 'there is still little room');
+  assert.equal((await flows.counts())[0]?.running, 5);
+  // Large runs are held back for as long as there is little room.
+  const large = defineWorkflow('large', async (flow, hangs: boolean) => {
+    await flow.step('fetch', () => 'x'.repeat(250_000));
+    if (hangs) await flow.step('hang', () => new Promise(() => {}));
+  });
+  flows.work([large], quiet);
+  for (let count = 0; count < 20; count++) await flows.run(large, false);
+  for (let count = 0; count < 5; count++) await flows.start(large, true);
+  await cluster.advance(1_000);
+  assert.equal((await flows.counts())[0]?.running, 2);
   await cluster.fill(0.1);
   assert.equal((await flows.counts())[0]?.running, 5);
   await flows.close({ timeoutMs: 0 });

@@ -33,6 +33,8 @@ export const exchangeLimits = {
   /** No further job is taken when the values have this many characters. */
   lengthMax: 262_144,
   failedCountMax: 64,
+  /** Suspects that stay ready, which the next exchange must pass again. Others are delayed. */
+  heldBackMax: 64,
 } as const;
 
 const someIds = v.pipe(v.array(v.number()), v.maxLength(exchangeLimits.countMax));
@@ -168,7 +170,8 @@ function takeItems(
         noteHeldBack(scope.queue, timeMs);
         // A delay hides the job from the workers that could take it, for as long as this one is
         // quicker than they are.
-        const staysReady = suspects.areShared && request.knowsHeldBack === true;
+        const mayStay = request.knowsHeldBack === true && heldBack < exchangeLimits.heldBackMax;
+        const staysReady = suspects.areShared && mayStay;
         restoreItem(scope, item, staysReady ? 0 : suspectDelayMs);
         if (staysReady) heldBack += 1;
         // If the jobs are short, delaying all other suspects too would let only one run per delay.

@@ -243,13 +243,29 @@ async function write(
   return await retry(peers, checked, retryWhenMisrouted, async () => {
     if (!isRelayCurrent(api, relay)) return undefined;
     const partition = partitionOf(replicas, recipient.partitionId);
-    // Runs that were accepted wait for their calls and children, and for the answers.
-    const hasAnswer = batch.messages.some(({ refusal }) => refusal !== undefined);
-    const isOfRuns = isWorkflows(relay.partition) || (isWorkflows(partition) && hasAnswer);
-    checkRoom(replicas, partition, checked, isOfRuns);
+    const isShort = replicas.memoryWatch.shortages.size > 0;
+    checkRoom(
+      replicas,
+      partition,
+      checked,
+      isShort && isAwaitedByRuns(relay, partition, recipient),
+    );
     const submit = isWrittenHere(replicas, partition) ? writeHere : writeThere;
     return await submit(replicas, partition, checked, routedVersion(replicas, partition.id));
   });
+}
+
+/**
+ * Runs that were accepted wait for their calls and children, and for the answers. An answer cannot
+ * overtake the messages before it, so these count too.
+ */
+function isAwaitedByRuns(
+  relay: Relay,
+  receiver: Relay['partition'],
+  { queue }: Recipient,
+): boolean {
+  if (isWorkflows(relay.partition)) return true;
+  return isWorkflows(receiver) && [...queue].some(({ refusal }) => refusal !== undefined);
 }
 
 function isWorkflows({ versionState }: Relay['partition']): boolean {
