@@ -46,6 +46,7 @@ interface Stage extends Story {
 const fillingMsMax = 15_000;
 /** The time of the log may stand still for a minute after a clock was corrected. */
 const patienceMs = 90_000;
+const snapshotMsMax = 5_000;
 
 export const model: Model<StateMachine, Counter> = {
   profiles: ['swarm', 'ranges', 'pauses'],
@@ -109,6 +110,20 @@ function flowsOf({ workers }: Stage, process: ModelProcess): Workflows {
   return must(workers.get(process), 'every process has a worker').flows;
 }
 
+/**
+ * A full node has no room to copy its state, so its reads wait for a whole snapshot, which can take
+ * longer than their short timeout here.
+ */
+async function patiently<Answer>({ run }: Stage, read: () => Promise<Answer>): Promise<Answer> {
+  for (const endMs = run.nowMs() + snapshotMsMax; ; await run.sleep(50)) {
+    try {
+      return await read();
+    } catch (error) {
+      if (!isKommanderError(error) || !error.retryable || run.nowMs() >= endMs) throw error;
+    }
+  }
+}
+
 async function operate(stage: Stage, client: ModelClient): Promise<void> {
   const { orders } = stage;
   const { random } = client;
@@ -164,10 +179,14 @@ async function fill(stage: Stage, flows: Workflows): Promise<void> {
 
 async function expectEnds(stage: Stage, flows: Workflows, endMs: number): Promise<void> {
   const { run, orders } = stage;
-  let counts = await flows.counts();
+  let counts = await patiently(stage, () => flows.counts());
   const haveEnded = (): boolean =>
     counts.every(({ ready, running, waiting, stuck }) => ready + running + waiting + stuck === 0);
-  for (; !haveEnded() && run.nowMs() < endMs; counts = await flows.counts()) {
+  for (
+    ;
+    !haveEnded() && run.nowMs() < endMs;
+    counts = await patiently(stage, () => flows.counts())
+  ) {
     await cancelDue(stage, flows);
     await run.sleep(500);
   }
@@ -200,9 +219,9 @@ async function expectRoom(stage: Stage, { node }: ModelProcess, endMs: number): 
 async function checkUnsettled(stage: Stage, process: ModelProcess): Promise<void> {
   const { run, orders } = stage;
   const flows = flowsOf(stage, process);
-  const listed = await flows.list({ unsettled: true, limit: 1_000 });
+  const listed = await patiently(stage, () => flows.list({ unsettled: true, limit: 1_000 }));
   for (const { id } of orders.filter(({ hasFailedUndo }) => hasFailedUndo)) {
-    const details = await flows.inspect('order', id);
+    const details = await patiently(stage, () => flows.inspect('order', id));
     const isNamed = details?.remaining.some(({ name }) => name === 'charge') === true;
     const isFound = isNamed && listed.some((each) => each.id === id);
     const isExcused =
@@ -233,10 +252,11 @@ async function isLossReported({ node }: ModelProcess): Promise<boolean> {
 
 async function checkIds(stage: Stage, flows: Workflows): Promise<void> {
   const { run, orders } = stage;
-  const kept = new Set((await flows.list({ workflow: 'order', limit: 1_000 })).map(({ id }) => id));
+  const listed = await patiently(stage, () => flows.list({ workflow: 'order', limit: 1_000 }));
+  const kept = new Set(listed.map(({ id }) => id));
   for (const order of orders.filter(({ id, isAccepted }) => isAccepted && !kept.has(id))) {
     if (!(await tryStart(stage, flows, order))) continue;
-    const details = await flows.inspect('order', order.id);
+    const details = await patiently(stage, () => flows.inspect('order', order.id));
     run.check(details === undefined, secondStartRule, () => `${order.id} is ${details?.status}`);
     run.count('dropped');
   }
