@@ -3,8 +3,8 @@
 // state: samples of the queue's end position, each with its time. After a restore from a snapshot,
 // ages count from the moment at which the replica first looks at the queue.
 //
-// A suspect that a worker cannot take (`queues/suspects.ts`) is delayed again and again, and so is
-// never ready for long. Such waits are tracked on their own.
+// A suspect that a worker cannot take (`queues/suspects.ts`) returns to the end of the queue again
+// and again, and so always looks new. Such waits are tracked on their own.
 
 import type { StoredQueue } from '../state.ts';
 import { countReady } from './store.ts';

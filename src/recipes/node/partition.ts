@@ -2,8 +2,8 @@
 // locks, queues and the like write and query. The partition may be created only at its first use
 // (on demand).
 //
-// The recipes' state machine has four versions, and a partition stays in its version until a
-// command needs a later one. So the link migrates the partition before it writes such a command.
+// The recipes' state machine has four versions, and a partition stays in its version until somebody
+// needs a later one. So the link migrates the partition before it writes a command that does.
 
 import {
   type Clock,

@@ -192,9 +192,8 @@ export interface Shedding {
 
 /** The bytes in each of `sheddableLists`. */
 export function sheddableSizesOf(state: Shards): number[] {
-  return sheddableLists.map((name) =>
-    [...state.values()].reduce((sum, shard) => sum + shard[name].size, 0),
-  );
+  const shards = [...state.values()];
+  return sheddableLists.map((name) => shards.reduce((sum, shard) => sum + shard[name].size, 0));
 }
 
 /**

@@ -243,13 +243,10 @@ async function write(
   return await retry(peers, checked, retryWhenMisrouted, async () => {
     if (!isRelayCurrent(api, relay)) return undefined;
     const partition = partitionOf(replicas, recipient.partitionId);
+    // The search for an answer reads the whole queue, so it is made only while it matters.
     const isShort = replicas.memoryWatch.shortages.size > 0;
-    checkRoom(
-      replicas,
-      partition,
-      checked,
-      isShort && isAwaitedByRuns(relay, partition, recipient),
-    );
+    const mayUseReserve = isShort && isAwaitedByRuns(relay, partition, recipient);
+    checkRoom(replicas, partition, checked, mayUseReserve);
     const submit = isWrittenHere(replicas, partition) ? writeHere : writeThere;
     return await submit(replicas, partition, checked, routedVersion(replicas, partition.id));
   });
