@@ -7,7 +7,6 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { statesPrefix } from '../../src/backup/format.ts';
 import { checkBackup, listBackup } from '../../src/offline/backup/restorable-times.ts';
-import { compressInline } from '../support/inline-zlib.ts';
 import { memoryStore } from '../support/memory-store.ts';
 import { newScript, restoredCount, scriptedShipper } from '../support/scripted-backup.ts';
 import { sized } from '../support/test-size.ts';
@@ -17,7 +16,6 @@ const keepMs = 7 * dayMs;
 const [objectsMax, requestsMax] = [10_000, 500];
 
 test('a week has at most 10,000 objects, and a restore needs at most 500 requests', async (t) => {
-  compressInline(t);
   let requestCount = 0;
   const store = memoryStore((call, moment, name) => {
     if (moment === 'before' && !(call === 'get' && name.startsWith(statesPrefix))) requestCount++;

@@ -1,6 +1,10 @@
 // A store of backups in memory, whose calls a test can delay, fail and count.
 
 import type { BackupStore } from '../../src/ports/backup-store.ts';
+import { compressInline } from './inline-zlib.ts';
+
+// These stores serve tests in virtual time, which does not wait for the thread pool.
+compressInline();
 
 export interface MemoryStore extends BackupStore {
   readonly objects: Map<string, Uint8Array>;

@@ -13,7 +13,6 @@ import { decodeMessageStep } from '../../../src/services/service/message-formats
 import { systemClock } from '../../../src/time/system-clock.ts';
 import { membersOf } from '../../support/backups.ts';
 import { audit, bankIn } from '../../support/bank.ts';
-import { compressInline } from '../../support/inline-zlib.ts';
 import { type MemoryStore, memoryStore } from '../../support/memory-store.ts';
 import { namedCluster } from '../../support/named-cluster.ts';
 import { nodeCluster } from '../../support/node-cluster.ts';
@@ -42,8 +41,7 @@ async function countsAt(from: MemoryStore, at: Date) {
 }
 
 for (const kind of ['memory', 'sqlite'] as const)
-  test(`in ${kind}, a restored node runs unsent messages once, and received ones not again`, async (t) => {
-    compressInline(t);
+  test(`in ${kind}, a restored node runs unsent messages once, and received ones not again`, async () => {
     const [bank, store] = [bankIn(kind), memoryStore()];
     const settings = { ...pace, machines: { bank } };
     await using cluster = await namedCluster(
