@@ -205,3 +205,19 @@ test('subscriptions that resume begin in groups, and those from now begin at onc
     assert.ok((await begunCount(options)) <= pagesPerTurnMax);
   assert.equal(await begunCount({ from: 'now' }), readers.length);
 });
+
+test('a subscription that has begun reads while later ones still wait to begin (slow)', async (t) => {
+  const roomy = countersOf({ keptBytes: 2 ** 24 });
+  await using cluster = await opened(roomy, { nodes: 1 });
+  const node = cluster.node('a');
+  const [groupCount, turnMs] = [20, 10];
+  const readers = Array.from({ length: groupCount * pagesPerTurnMax }, (_, at) => `reader ${at}`);
+  await cluster.drive(Promise.all(readers.map((key) => node.service(roomy).add(key))));
+  t.mock.method(cluster.time, 'defer', (callback: () => void) => {
+    cluster.time.setTimer(turnMs, callback);
+  });
+  const followed = readers.map((key) => follow(node.subscribe(roomy, { key })));
+  // In one queue, beginning and reading would take two turns for each group.
+  await cluster.run(1.5 * groupCount * turnMs);
+  assert.equal(followed.filter(({ items }) => items.length > 0).length, readers.length);
+});

@@ -35,7 +35,10 @@ import {
 } from './subscription.ts';
 import { type Watch, type Watching, watchFor } from './watches.ts';
 
-/** The pages that a service reads in one turn of the event loop for subscribers that catch up. */
+/**
+ * The pages that a service reads in one turn of the event loop for subscribers that catch up. As
+ * many subscribers may begin in that turn.
+ */
 export const pagesPerTurnMax = 16;
 
 /** As `EventMethods.subscribe`. */
@@ -88,7 +91,7 @@ async function* readItems(
   };
   try {
     const isPaced = mayBeginLater(settings);
-    if (isPaced) await turnForPage(access, false);
+    if (isPaced) await partOf(access, newPaces).toBegin();
     await beginSubscription(subscription, { needsUpgrade: false });
     if (settings.state !== undefined) yield* stateItems(subscription, settings.state);
     if ((settings.consumer ?? settings.hold) === undefined) {
@@ -135,11 +138,16 @@ async function nextRange({ access, alarms, limits }: Subscription): Promise<Mach
  * up with the commands, so it does not wait behind them. Nor do consumers and holds, which are few.
  */
 function turnForPage(access: ServiceAccess, isUpToDate: boolean): Promise<void> {
-  return isUpToDate ? nextTurn(access.owner.timing.clock) : partOf(access, newPace)();
+  return isUpToDate ? nextTurn(access.owner.timing.clock) : partOf(access, newPaces).toRead();
 }
 
-function newPace({ owner }: ServiceAccess): () => Promise<void> {
-  return pacedTurns(owner.timing.clock, pagesPerTurnMax);
+/** In a single queue, no page would be read until all subscriptions that resume had begun. */
+function newPaces({ owner }: ServiceAccess): Record<'toBegin' | 'toRead', () => Promise<void>> {
+  const { clock } = owner.timing;
+  return {
+    toBegin: pacedTurns(clock, pagesPerTurnMax),
+    toRead: pacedTurns(clock, pagesPerTurnMax),
+  };
 }
 
 /**
