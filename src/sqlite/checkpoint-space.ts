@@ -56,20 +56,30 @@ function claimSpace({ files, connection, log }: Committing): number | undefined 
       pageCount <= (rollback.pageCount ?? 0) || growthBytes <= walLimits.usualBytes;
     if (wasMissing && isHarmless) return undefined;
   }
-  // Only a write refuses a transaction, because some file systems report too little free space.
+  const refusal = (): Error =>
+    connection.fail(
+      asPrecaution(
+        fullError(`the disk has no space for ${growthBytes} more bytes of the database`),
+      ),
+    );
+  // A placeholder for so many earlier pages would block the event loop at every attempt. It is
+  // better to wait for their checkpoint, after which they need none.
+  if (growthBytes > walLimits.heldBytes && committedGrowthBytes(log) > walLimits.heldBytes)
+    throw refusal();
+  // Otherwise only a write refuses it, because some file systems report too little free space.
   try {
     return placeholderOf(`${files.path}-space`, growthBytes);
   } catch (error) {
-    if (isDiskFullError(error))
-      throw connection.fail(
-        asPrecaution(
-          fullError(`the disk has no space for ${growthBytes} more bytes of the database`),
-        ),
-      );
+    if (isDiskFullError(error)) throw refusal();
     // A precaution that cannot be taken, as without a free descriptor, must not stop a replica.
     if (isSystemError(error)) return undefined;
     throw error;
   }
+}
+
+/** What a checkpoint of the earlier commits would add to the database's file. */
+function committedGrowthBytes(log: WriteAheadLog): number {
+  return (log.afterRollback().pageCount ?? 0) * log.pageBytes - log.fileBytes();
 }
 
 /** Opens a file of this size. It has no name, so not even a kill leaves it behind. */

@@ -201,6 +201,27 @@ test('a transaction that fits commits although the disk reports too little space
   assert.ok(!database.connection.raw.isTransaction);
 });
 
+test('on a tight disk, a transaction waits for the checkpoint of a long log, and writes no file', async (t) => {
+  const database = await checkpointed(t, 0, { ...small, heldBytes: 500_000 });
+  const { log, files, connection } = database;
+  refuseCheckpoints(t, files);
+  mockFs(t, 'statfsSync', () => ({ bavail: 1_300_000, bsize: 1, blocks: 1 }));
+  connection.setCache(32_768);
+  connection.changedPageCount = 300;
+  const writes = mockFs(t, 'writeSync');
+  // A checkpoint would not make room for a transaction that is large by itself, so it is tried.
+  connection.raw.exec('BEGIN; INSERT INTO t VALUES (zeroblob(1000000))');
+  commitIfCheckpointFits(database);
+  log.noteCommit();
+  assert.equal(writes.callCount(), 1);
+  connection.raw.exec('BEGIN; INSERT INTO t VALUES (zeroblob(10000))');
+  assert.throws(
+    () => commitIfCheckpointFits(database),
+    (error) => isFull(error, files),
+  );
+  assert.equal(writes.callCount(), 1);
+});
+
 test('a small transaction on a tight disk writes no file to hold space', async (t) => {
   const database = await checkpointed(t, 0);
   const { connection } = database;

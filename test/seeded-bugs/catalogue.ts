@@ -49,7 +49,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'shorter-log-wins',
     says: 'A candidate whose log is shorter, in the same last term, gets the vote.',
     profile: 'swarm',
-    seed: 3,
+    seed: 1,
     places: [
       { function: 'isUpToDate', beside: 'termAt', change: { only: 'left', of: '&&' } },
       { function: 'covers', beside: 'termAt', change: { returns: 'true' } },
@@ -537,7 +537,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'sleep-without-leader',
     says: 'A follower sleeps on when the node of its leader falls silent.',
     profile: 'idle',
-    seed: 1,
+    seed: 2,
     places: [{ function: 'reviewExchange', change: { without: 'wakeDependents' } }],
   },
 
