@@ -9,7 +9,8 @@ import { removePathSync } from '../ports/file-system.ts';
 import type { Connection } from './connection.ts';
 import { type Files, freeBytesOf, isDiskFullError } from './files.ts';
 import { asPrecaution, fullError } from './health.ts';
-import { type WriteAheadLog, walLimits } from './write-ahead-log.ts';
+import { walLimits } from './log-limits.ts';
+import type { WriteAheadLog } from './write-ahead-log.ts';
 
 /**
  * A changed row also changes its indexes and the pages above it. SQLite's b-trees have at most 20

@@ -12,7 +12,8 @@ import { inlineDisk } from './disk.ts';
 import type { Files } from './files.ts';
 import { fullError, isFull } from './health.ts';
 import { writeLogAgain } from './log-frames.ts';
-import { WriteAheadLog, walLimits, walSettings } from './write-ahead-log.ts';
+import { walLimits, walSettings } from './log-limits.ts';
+import { WriteAheadLog } from './write-ahead-log.ts';
 
 const small = { usualBytes: 50_000, busyBytesMax: 200_000, freeBytesMin: 0 };
 

@@ -14,7 +14,7 @@ import { UntypedKommanderError } from '../base/errors.ts';
 import { isSystemError } from '../base/thrown.ts';
 import { loadSqlite } from '../wal/directory/node-sqlite.ts';
 import type { Connection } from './connection.ts';
-import { autoVacuumPragma, checkPages, copyRowsTo, diskForFullRead } from './copies.ts';
+import { checkPages, copyRowsTo, diskForFullRead } from './copies.ts';
 import {
   type Files,
   freeBytesOf,
@@ -26,32 +26,10 @@ import {
 } from './files.ts';
 import { damageError, isDamage, isFull, isLocked, isTransientError } from './health.ts';
 import { cutUncommitted, lastCommitIn } from './log-frames.ts';
+import { nextLogSizeLimit, walLimits, walSettings } from './log-limits.ts';
 import { pageBytes } from './pages/b-tree-page.ts';
 import { PageReader } from './pages/checked-pages.ts';
-import { isWriteLocked, lockLimits } from './write-lock.ts';
-
-export const walLimits = {
-  /** A checkpoint begins when the log has grown by this much. */
-  usualBytes: 8_388_608,
-  /**
-   * Under load, a later checkpoint is cheaper, because it copies a page once however often it has
-   * changed. So the log may then grow to the larger of two sizes: `busyFactor` times its growth
-   * during the last checkpoint, and `busyShare` of the database, since a larger database has more
-   * busy pages. `busyBytesMax` limits both.
-   */
-  busyFactor: 16,
-  busyShare: 0.125,
-  busyBytesMax: 50_331_648,
-  /** A log beyond this size is reported if another program keeps the checkpoints from finishing. */
-  heldBytes: 67_108_864,
-  /** Entries wait for a running checkpoint if the log exceeds this, and has doubled during it. */
-  bytesMax: 1_073_741_824,
-  /**
-   * A snapshot keeps the checkpoint from beginning. Entries then wait at `bytesMax` only if the
-   * disk has less free space than this.
-   */
-  freeBytesMin: 1_073_741_824,
-};
+import { isWriteLocked } from './write-lock.ts';
 
 /** Callbacks to the store, for events that have no caller to report to. */
 export interface LogListener {
@@ -68,24 +46,6 @@ export interface LogListener {
 /** While writes continue, a checkpoint repeats its pass until one has copied few pages. */
 const passesMax = 8;
 const fewPages = 512;
-
-/** The settings of every connection that writes to the log. */
-export function walSettings(
-  { isKept, path }: Files,
-  keptBytes: number = walLimits.usualBytes,
-): string[] {
-  const isNew = (statSync(path, { throwIfNoEntry: false })?.size ?? 0) === 0;
-  return [
-    `PRAGMA busy_timeout = ${lockLimits.busyMs}`,
-    // In this mode SQLite syncs only in checkpoints, and when it resets the log.
-    `PRAGMA synchronous = ${isKept ? 'NORMAL' : 'OFF'}`,
-    // On macOS, a plain sync leaves the data in the cache of the disk.
-    'PRAGMA fullfsync = ON',
-    `PRAGMA journal_size_limit = ${keptBytes}`,
-    'PRAGMA wal_autocheckpoint = 0',
-    ...(isNew ? [autoVacuumPragma] : []),
-  ];
-}
 
 export class WriteAheadLog {
   /** Set while writes are paused; resolves when they may resume. It never rejects. */
@@ -578,18 +538,6 @@ export class WriteAheadLog {
     this.#connection.check();
     return result;
   }
-}
-
-/** `busyFileBytes` is the size of the database, or 0 unless writes have caused the checkpoint. */
-function nextLogSizeLimit(
-  files: Files,
-  { grownBytes, busyFileBytes }: Readonly<Record<'grownBytes' | 'busyFileBytes', number>>,
-): number {
-  const { usualBytes, busyFactor, busyShare, busyBytesMax, freeBytesMin } = walLimits;
-  const busyBytes = Math.max(busyFactor * grownBytes, Math.floor(busyShare * busyFileBytes));
-  const wantedBytes = Math.min(busyBytes, busyBytesMax);
-  const isBusy = wantedBytes > usualBytes && files.isKept && freeBytesOf(files) >= freeBytesMin;
-  return isBusy ? wantedBytes : usualBytes;
 }
 
 function isAt(descriptor: number, path: string): boolean {

@@ -21,8 +21,8 @@ import { healingLimits } from '../../src/node/api/divergence/automatic-rebuild.t
 import { readNotes } from '../../src/node/shared/apply-notes.ts';
 import { inlineDisk } from '../../src/sqlite/disk.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
+import { walLimits } from '../../src/sqlite/log-limits.ts';
 import { upkeepLimits } from '../../src/sqlite/upkeep.ts';
-import { walLimits } from '../../src/sqlite/write-ahead-log.ts';
 import { virtualClock } from '../../src/testing/virtual-clock.ts';
 import { loadSqlite } from '../../src/wal/directory/node-sqlite.ts';
 import { electionMs, type NodeCluster, nodeCluster } from '../support/node-cluster.ts';

@@ -3,10 +3,10 @@
 // behind.
 
 import { fullError, isFull } from '../health.ts';
+import { walSettings } from '../log-limits.ts';
 import type { OpenDatabase } from '../open-database.ts';
 import { ownStatements } from '../own-tables.ts';
 import type { Span } from '../schema.ts';
-import { walSettings } from '../write-ahead-log.ts';
 import type { MigrationSeed, RemoteConnection } from './remote.ts';
 
 /** One attempt at a dry run of a migration, or at the real one (the switch). */

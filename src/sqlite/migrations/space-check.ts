@@ -12,10 +12,10 @@ import { sizeText } from '../../base/wording.ts';
 import type { SwitchNeed } from '../../services/instance.ts';
 import { freeBytesOf } from '../files.ts';
 import { frameBytesOf } from '../log-frames.ts';
+import { walLimits } from '../log-limits.ts';
 import type { Check } from '../migration-stages.ts';
 import type { OpenDatabase } from '../open-database.ts';
 import { libraryPrefix } from '../sql.ts';
-import { walLimits } from '../write-ahead-log.ts';
 import { remoteLimits } from './remote.ts';
 
 type Need = Omit<SwitchNeed, 'isPending'>;

@@ -12,11 +12,11 @@ import { assert } from '../../base/assert.ts';
 import { sleep } from '../../base/sleep.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { Connection } from '../connection.ts';
+import { walLimits } from '../log-limits.ts';
 import type { OpenDatabase } from '../open-database.ts';
 import { errorOf, stateSql, type Thrown } from '../processes/protocol.ts';
 import type { SqlProcess } from '../processes/sql-process.ts';
 import { temporaryDirectoryOf } from '../temporary-files.ts';
-import { walLimits } from '../write-ahead-log.ts';
 import { memoryLimits } from './memory.ts';
 import type { Fetched, RowRequest } from './replay.ts';
 

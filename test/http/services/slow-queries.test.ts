@@ -14,12 +14,12 @@ import type { ObservedEvent } from '../../../src/index.ts';
 import { command, defineMachine, query, unchecked } from '../../../src/index.ts';
 import { incidentLimits } from '../../../src/node/api/diagnosis/incidents.ts';
 import { type Database, sqlite } from '../../../src/sqlite/index.ts';
+import { walLimits } from '../../../src/sqlite/log-limits.ts';
 import { readerLimits, readers } from '../../../src/sqlite/processes/readers.ts';
 import { guardLimits } from '../../../src/sqlite/queries/guard.ts';
 import { memoryLimits } from '../../../src/sqlite/queries/memory.ts';
 import { queryLimits } from '../../../src/sqlite/queries/moved-query.ts';
 import { Session } from '../../../src/sqlite/queries/session.ts';
-import { walLimits } from '../../../src/sqlite/write-ahead-log.ts';
 import { portCluster, portTokens, type RealNodes, realNodes } from '../../support/real-nodes.ts';
 import { until } from '../../support/until.ts';
 

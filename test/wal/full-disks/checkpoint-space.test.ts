@@ -10,7 +10,8 @@ import { Connection } from '../../../src/sqlite/connection.ts';
 import { inlineDisk } from '../../../src/sqlite/disk.ts';
 import type { Files } from '../../../src/sqlite/files.ts';
 import { isFull, isPrecaution } from '../../../src/sqlite/health.ts';
-import { WriteAheadLog, walSettings } from '../../../src/sqlite/write-ahead-log.ts';
+import { walSettings } from '../../../src/sqlite/log-limits.ts';
+import { WriteAheadLog } from '../../../src/sqlite/write-ahead-log.ts';
 import { smallDisk } from '../../support/disk-faults.ts';
 
 const mib = 1_048_576;

@@ -9,7 +9,7 @@ import { must } from '../../../src/base/assert.ts';
 import { isKommanderError } from '../../../src/base/errors.ts';
 import { defineMachine, type KommanderNode, openNode } from '../../../src/index.ts';
 import { type Database, sqlite } from '../../../src/sqlite/index.ts';
-import { walLimits } from '../../../src/sqlite/write-ahead-log.ts';
+import { walLimits } from '../../../src/sqlite/log-limits.ts';
 import { freeBytesMin } from '../../../src/wal/segment/room.ts';
 import { segmentWal } from '../../../src/wal/segment.ts';
 import type { SmallDisk } from '../../support/disk-faults.ts';
