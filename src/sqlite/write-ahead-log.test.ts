@@ -161,6 +161,37 @@ test('a checkpoint that finds no space gets that of a command which was undone',
   assert.equal(rowCountOf(files), 2);
 });
 
+for (const isHeld of [false, true])
+  test(`a transaction that cannot commit gets the space of a log ${isHeld ? 'once its reader has gone' : 'that is copied'}`, async (t) => {
+    const { log, size, files, connection, write } = await checkpointed(t, 0);
+    const reader = new Connection(files.path);
+    t.after(() => reader.close());
+    if (isHeld) reader.raw.exec('BEGIN; SELECT count(*) FROM t');
+    log.listener = {
+      commitWanted() {
+        throw fullError('no space');
+      },
+      onFailure: assert.fail,
+      onDeleted: assert.fail,
+      onCheckpointBlocked() {},
+    };
+    const sizeAfterAttempt = async (): Promise<number> => {
+      connection.raw.exec('BEGIN IMMEDIATE; INSERT INTO t VALUES (1)');
+      await log.checkpoint();
+      connection.raw.exec('ROLLBACK');
+      log.noteRollback();
+      return await size();
+    };
+    write(1_000_000);
+    if (isHeld) {
+      const heldBytes = statSync(`${files.path}-wal`).size;
+      assert.equal(await sizeAfterAttempt(), heldBytes, 'waiting takes no space');
+      reader.raw.exec('COMMIT');
+    }
+    assert.ok((await sizeAfterAttempt()) <= small.usualBytes);
+    assert.equal(rowCountOf(files), 2);
+  });
+
 /** Replaces a function of `node:fs` for the time of the test. */
 function mockFs(t: TestContext, name: 'statfsSync' | 'writeSync', replacement?: () => unknown) {
   const { mock } = t.mock.method(fs, name, (replacement ?? fs[name]) as never);

@@ -47,6 +47,9 @@ export interface LogListener {
 const passesMax = 8;
 const fewPages = 512;
 
+/** This no-op write makes SQLite reset a log that is wholly copied to its start. */
+const resetStatement = 'PRAGMA user_version = 0';
+
 export class WriteAheadLog {
   /** Set while writes are paused; resolves when they may resume. It never rejects. */
   writePause: Promise<unknown> | undefined;
@@ -75,6 +78,8 @@ export class WriteAheadLog {
    * the commits end, because other programs commit too.
    */
   #keptBytes: number;
+  /** A checkpoint has copied the log, but could not reset it, as beside a stalled transaction. */
+  #isResetDue = false;
   #commitCount = 0;
   #reviewedCommitCount = 0;
   #readingCount = 0;
@@ -156,6 +161,7 @@ export class WriteAheadLog {
   /** Begins a checkpoint if one is due. */
   noteCommit(): void {
     this.#commitCount += 1;
+    this.#isResetDue = false;
     const { size, nlink } = fstatSync(this.#logDescriptor);
     this.#keptBytes = size;
     if ((nlink === 0 && !this.isAttached()) || size <= this.#checkpointDueBytes) return;
@@ -205,8 +211,22 @@ export class WriteAheadLog {
    */
   noteRollback(): void {
     if (this.#isClosed) return;
+    if (this.#isResetDue) this.#tryReset();
     cutUncommitted(this.#connection, this.#logDescriptor, this.#keptBytes);
     if (this.#logBytes() > this.#checkpointDueBytes) void this.checkpoint();
+  }
+
+  /** Only a commit shortens the log, and the stalled transaction may need that space for its own. */
+  #tryReset(): void {
+    this.#isResetDue = false;
+    const { raw } = this.#connection;
+    if (!raw.isOpen || raw.isTransaction || isWriteLocked(this.#connection)) return;
+    try {
+      raw.exec(resetStatement);
+    } catch (error) {
+      if (!isTransientError(error, this.#files)) throw error;
+    }
+    this.#keptBytes = Math.min(this.#keptBytes, this.#logBytes());
   }
 
   /** Makes all commits so far durable. A failed sync is never tried again. */
@@ -427,7 +447,10 @@ export class WriteAheadLog {
         grownBytes: this.#logBytes() - this.#bytesAtCheckpointStart,
         busyFileBytes: isDue ? this.fileBytes() : 0,
       });
-      await this.#finishCheckpoint(canComplete);
+      await this.#finishCheckpoint(canComplete).catch((error: unknown) => {
+        this.#isResetDue = canComplete && isFull(error, this.#files);
+        throw error;
+      });
     } finally {
       this.#unpin();
       this.#bytesAtCheckpointStart = undefined;
@@ -458,8 +481,7 @@ export class WriteAheadLog {
     const { promise: hold, resolve } = Promise.withResolvers<void>();
     const wasReading = this.#readingCount > 0;
     try {
-      // This no-op write makes SQLite reset the log to its start.
-      const write = canComplete ? ['PRAGMA user_version = 0'] : [];
+      const write = canComplete ? [resetStatement] : [];
       const { busy, log, checkpointed } = await this.#runPassiveCheckpoint(write, () => {
         this.commitEntries();
         this.pauseWritesUntil(hold);
