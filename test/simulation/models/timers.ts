@@ -88,7 +88,7 @@ const inSqlite: Keeping<Database> = {
   set: (db, key, notes) => db.run('REPLACE INTO notes VALUES (?, ?)', key, JSON.stringify(notes)),
 };
 
-function alarms<State extends object>(keeping: Keeping<State>) {
+function alarms<State extends object>(run: Run, keeping: Keeping<State>) {
   const byKey = { key: ({ key }: Alarm) => key };
   const noting = <Result>(
     change: (notes: Notes, alarm: Alarm, context: CommandContext) => Result,
@@ -103,6 +103,12 @@ function alarms<State extends object>(keeping: Keeping<State>) {
       if (context.timeMs < notes.timeMs) notes.faults.push(`the time went back at ${alarm.serial}`);
       notes.timeMs = context.timeMs;
       const result = change(notes, alarm, context);
+      // At once, because nobody reads the notes of a timer that fires in the wrong partition.
+      run.check(
+        notes.faults.length === 0,
+        'A timer fires once, not early, and only while it is set',
+        () => `${alarm.key} has ${JSON.stringify(notes)}`,
+      );
       keeping.set(state, alarm.key, notes);
       return result;
     });
@@ -167,7 +173,7 @@ export const model: Model<StateMachine, keyof typeof counters> = {
   begin(run) {
     const isInSqlite = run.settings.seed % 2 === 0;
     if (isInSqlite) run.count('sqlite');
-    const service = alarms<object>(isInSqlite ? inSqlite : inMemory);
+    const service = alarms<object>(run, isInSqlite ? inSqlite : inMemory);
     let serial = 0;
     const operator: Operator = { service, seen: [], removed: new Set() };
     return {
@@ -259,11 +265,6 @@ async function checkAllFired(
       const isSettled = pending.every((it) => serials.includes(it) || removed.has(it));
       if (!isSettled && run.nowMs() < endMs) continue;
       const what = (): string => `${key} has ${JSON.stringify({ notes, listed })}`;
-      run.check(
-        !notes?.faults.length,
-        'A timer fires once, not early, and only while it is set',
-        what,
-      );
       run.check(isSettled, 'Every timer that stays set fires', what);
       run.check(
         serials.every((it) => pending.includes(it)),
