@@ -216,7 +216,7 @@ export class WriteAheadLog {
     if (this.#logBytes() > this.#checkpointDueBytes) void this.checkpoint();
   }
 
-  /** Only a commit shortens the log, and the stalled transaction may need that space for its own. */
+  /** Only a commit shortens the log, and a stalled transaction may need that space. */
   #tryReset(): void {
     this.#isResetDue = false;
     const { raw } = this.#connection;

@@ -32,7 +32,7 @@ const tablesMax = 16;
 const restFactor = 10;
 
 export const strandedAdvice =
-  'In SQLite, read them with kommander sql --partition, insert those that you need again, which puts them where they belong, and delete them with --partition. A state in memory needs a version whose migrate deletes them, and commands that write them again';
+  'In SQLite, read them with `kommander sql` and `--partition`, insert those that you need again, which puts them where they belong, and delete them with `--partition`. A state in memory needs a version whose migrate deletes them, and commands that write them again';
 
 export const strandedRowsCodec: Codec<readonly StrandedRows[]> = list(
   record<StrandedRows>({ table: text, count: whole }),
