@@ -24,11 +24,27 @@ interface Committing {
   readonly log: WriteAheadLog;
 }
 
+/** An attempt to commit beside a placeholder, a file that holds the checkpoint's space. */
+interface Trial {
+  readonly growthBytes: number;
+  readonly changedPageCount: number;
+  readonly freeBytes: number;
+}
+
+/** The last trial of each log, if it has failed. */
+const failedTrials = new WeakMap<WriteAheadLog, Trial>();
+
 /** Commits the open transaction. @throws the failure of the connection, as from a full disk */
 export function commitIfCheckpointFits(database: Committing): void {
-  const descriptor = database.files.isKept ? claimSpace(database) : undefined;
+  const { files, connection, log } = database;
+  const trial = files.isKept ? neededTrial(database) : undefined;
+  if (trial === undefined) return connection.step('COMMIT');
+  if (hasFailedBefore(log, trial)) throw refusal(connection, trial);
+  failedTrials.set(log, trial);
+  const descriptor = claimSpace(database, trial);
   try {
-    database.connection.step('COMMIT');
+    connection.step('COMMIT');
+    failedTrials.delete(log);
   } catch (error) {
     throw descriptor === undefined ? error : asPrecaution(error);
   } finally {
@@ -36,17 +52,18 @@ export function commitIfCheckpointFits(database: Committing): void {
   }
 }
 
-/** @returns a file that holds the checkpoint's space, if the commit could take that */
-function claimSpace({ files, connection, log }: Committing): number | undefined {
+/** @returns undefined unless the commit could take the checkpoint's space */
+function neededTrial({ files, connection, log }: Committing): Trial | undefined {
   const pageCount = log.pragma('page_count');
   const growthBytes = pageCount * log.pageBytes - log.fileBytes();
   if (growthBytes <= 0) return undefined;
   const freeBytes = freeBytesOf(files);
+  const { changedPageCount } = connection;
   // The commit writes the changed pages that are still in the cache. SQLite does not tell how many
   // they are, so on a tight disk only the attempt shows whether they fit.
   const cachedBytesMax = Math.min(
     1_024 * connection.cacheKib,
-    (connection.changedPageCount + 1) * pagesPerRowMax * log.pageBytes,
+    (changedPageCount + 1) * pagesPerRowMax * log.pageBytes,
   );
   if (growthBytes + cachedBytesMax <= freeBytes) return undefined;
   if (growthBytes > freeBytes) {
@@ -57,30 +74,37 @@ function claimSpace({ files, connection, log }: Committing): number | undefined 
       pageCount <= (rollback.pageCount ?? 0) || growthBytes <= walLimits.usualBytes;
     if (wasMissing && isHarmless) return undefined;
   }
-  const refusal = (): Error =>
-    connection.fail(
-      asPrecaution(
-        fullError(`the disk has no space for ${growthBytes} more bytes of the database`),
-      ),
-    );
-  // A placeholder for so many earlier pages would block the event loop at every attempt. It is
-  // better to wait for their checkpoint, after which they need none.
-  if (growthBytes > walLimits.heldBytes && committedGrowthBytes(log) > walLimits.heldBytes)
-    throw refusal();
-  // Otherwise only a write refuses it, because some file systems report too little free space.
+  return { growthBytes, changedPageCount, freeBytes };
+}
+
+/**
+ * While another program holds the checkpoint back, the placeholder can be as large as the log, and
+ * every retry would fill the disk with it. So the same trial is not repeated without more space.
+ */
+function hasFailedBefore(log: WriteAheadLog, trial: Trial): boolean {
+  const failed = failedTrials.get(log);
+  if (failed?.growthBytes !== trial.growthBytes) return false;
+  if (failed.changedPageCount !== trial.changedPageCount) return false;
+  if (trial.freeBytes > failed.freeBytes) return false;
+  // A checkpoint may make room too. It changes `growthBytes` only if earlier commits added pages.
+  return (log.afterRollback().pageCount ?? 0) * log.pageBytes > log.fileBytes();
+}
+
+/** Only a write refuses a transaction, because some file systems report too little free space. */
+function claimSpace({ files, connection }: Committing, trial: Trial): number | undefined {
   try {
-    return placeholderOf(`${files.path}-space`, growthBytes);
+    return placeholderOf(`${files.path}-space`, trial.growthBytes);
   } catch (error) {
-    if (isDiskFullError(error)) throw refusal();
+    if (isDiskFullError(error)) throw refusal(connection, trial);
     // A precaution that cannot be taken, as without a free descriptor, must not stop a replica.
     if (isSystemError(error)) return undefined;
     throw error;
   }
 }
 
-/** What a checkpoint of the earlier commits would add to the database's file. */
-function committedGrowthBytes(log: WriteAheadLog): number {
-  return (log.afterRollback().pageCount ?? 0) * log.pageBytes - log.fileBytes();
+function refusal(connection: Connection, { growthBytes }: Trial): Error {
+  const error = fullError(`the disk has no space for ${growthBytes} more bytes of the database`);
+  return connection.fail(asPrecaution(error));
 }
 
 /** Opens a file of this size. It has no name, so not even a kill leaves it behind. */

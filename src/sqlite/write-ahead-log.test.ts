@@ -233,25 +233,36 @@ test('a transaction that fits commits although the disk reports too little space
   assert.ok(!database.connection.raw.isTransaction);
 });
 
-test('on a tight disk, a transaction waits for the checkpoint of a long log, and writes no file', async (t) => {
-  const database = await checkpointed(t, 0, { ...small, heldBytes: 500_000 });
+test('a trial that has failed is repeated only with more space, fewer pages or another transaction', async (t) => {
+  const database = await checkpointed(t, 0);
   const { log, files, connection } = database;
-  refuseCheckpoints(t, files);
-  mockFs(t, 'statfsSync', () => ({ bavail: 1_300_000, bsize: 1, blocks: 1 }));
+  spill(connection);
+  connection.raw.exec('COMMIT');
+  let bavail = 1_200_000;
+  mockFs(t, 'statfsSync', () => ({ bavail, bsize: 1, blocks: 1 }));
+  const writes = mockFs(t, 'writeSync', () => {
+    throw Object.assign(new Error('no space'), { code: 'ENOSPC', syscall: 'write' });
+  });
   connection.setCache(32_768);
-  connection.changedPageCount = 300;
-  const writes = mockFs(t, 'writeSync');
-  // A checkpoint would not make room for a transaction that is large by itself, so it is tried.
-  connection.raw.exec('BEGIN; INSERT INTO t VALUES (zeroblob(1000000))');
-  commitIfCheckpointFits(database);
-  log.noteCommit();
-  assert.equal(writes.callCount(), 1);
-  connection.raw.exec('BEGIN; INSERT INTO t VALUES (zeroblob(10000))');
-  assert.throws(
-    () => commitIfCheckpointFits(database),
-    (error) => isFull(error, files),
-  );
-  assert.equal(writes.callCount(), 1);
+  const isTried = (byteCount: number, changedPageCount = 300): boolean => {
+    writes.resetCalls();
+    connection.raw.exec(`BEGIN; INSERT INTO t VALUES (zeroblob(${byteCount}))`);
+    connection.changedPageCount = changedPageCount;
+    assert.throws(
+      () => commitIfCheckpointFits(database),
+      (error) => isFull(error, files),
+    );
+    connection.failure = undefined;
+    connection.raw.exec('ROLLBACK');
+    return writes.callCount() > 0;
+  };
+  assert.deepEqual([isTried(50_000), isTried(50_000)], [true, false]);
+  bavail += 1;
+  assert.deepEqual([isTried(50_000), isTried(50_000)], [true, false]);
+  assert.deepEqual([isTried(20_000), isTried(20_000, 200)], [true, true]);
+  // Now no checkpoint would change the count, although resetting the log may make room.
+  await log.checkpoint();
+  assert.deepEqual([isTried(20_000), isTried(20_000)], [true, true]);
 });
 
 test('a small transaction on a tight disk writes no file to hold space', async (t) => {
