@@ -14,3 +14,19 @@ registerHooks({
     return { format: 'module', source: code, shortCircuit: true };
   },
 });
+
+/** It lacks this class too. The tests of services and SQLite need only `use`. */
+class Stack {
+  readonly #resources: AsyncDisposable[] = [];
+
+  use<Resource extends AsyncDisposable>(resource: Resource): Resource {
+    this.#resources.push(resource);
+    return resource;
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    for (const resource of this.#resources.splice(0).reverse())
+      await resource[Symbol.asyncDispose]();
+  }
+}
+Object.assign(globalThis, { AsyncDisposableStack: Stack });
