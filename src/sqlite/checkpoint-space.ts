@@ -10,7 +10,7 @@ import type { Connection } from './connection.ts';
 import { type Files, freeBytesOf, isDiskFullError } from './files.ts';
 import { asPrecaution, fullError } from './health.ts';
 import { walLimits } from './log-limits.ts';
-import type { WriteAheadLog } from './write-ahead-log.ts';
+import type { Trial, WriteAheadLog } from './write-ahead-log.ts';
 
 /**
  * A changed row also changes its indexes and the pages above it. SQLite's b-trees have at most 20
@@ -24,27 +24,17 @@ interface Committing {
   readonly log: WriteAheadLog;
 }
 
-/** An attempt to commit beside a placeholder, a file that holds the checkpoint's space. */
-interface Trial {
-  readonly growthBytes: number;
-  readonly changedPageCount: number;
-  readonly freeBytes: number;
-}
-
-/** The last trial of each log, if it has failed. */
-const failedTrials = new WeakMap<WriteAheadLog, Trial>();
-
 /** Commits the open transaction. @throws the failure of the connection, as from a full disk */
 export function commitIfCheckpointFits(database: Committing): void {
   const { files, connection, log } = database;
   const trial = files.isKept ? neededTrial(database) : undefined;
   if (trial === undefined) return connection.step('COMMIT');
   if (hasFailedBefore(log, trial)) throw refusal(connection, trial);
-  failedTrials.set(log, trial);
+  log.failedTrial = trial;
   const descriptor = claimSpace(database, trial);
   try {
     connection.step('COMMIT');
-    failedTrials.delete(log);
+    log.failedTrial = undefined;
   } catch (error) {
     throw descriptor === undefined ? error : asPrecaution(error);
   } finally {
@@ -82,7 +72,7 @@ function neededTrial({ files, connection, log }: Committing): Trial | undefined 
  * every retry would fill the disk with it. So the same trial is not repeated without more space.
  */
 function hasFailedBefore(log: WriteAheadLog, trial: Trial): boolean {
-  const failed = failedTrials.get(log);
+  const failed = log.failedTrial;
   if (failed?.growthBytes !== trial.growthBytes) return false;
   if (failed.changedPageCount !== trial.changedPageCount) return false;
   if (trial.freeBytes > failed.freeBytes) return false;
