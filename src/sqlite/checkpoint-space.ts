@@ -24,12 +24,17 @@ interface Committing {
   readonly log: WriteAheadLog;
 }
 
+type Rollback = ReturnType<WriteAheadLog['afterRollback']>;
+
 /** Commits the open transaction. @throws the failure of the connection, as from a full disk */
 export function commitIfCheckpointFits(database: Committing): void {
   const { files, connection, log } = database;
-  const trial = files.isKept ? neededTrial(database) : undefined;
+  // This reads the header of every frame in the log, so it is done once at most.
+  let rollback: Rollback | undefined;
+  const afterRollback = (): Rollback => (rollback ??= log.afterRollback());
+  const trial = files.isKept ? neededTrial(database, afterRollback) : undefined;
   if (trial === undefined) return connection.step('COMMIT');
-  if (hasFailedBefore(log, trial)) throw refusal(connection, trial);
+  if (hasFailedBefore(log, trial, afterRollback)) throw refusal(connection, trial);
   log.failedTrial = trial;
   const descriptor = claimSpace(database, trial);
   try {
@@ -43,7 +48,10 @@ export function commitIfCheckpointFits(database: Committing): void {
 }
 
 /** @returns undefined unless the commit could take the checkpoint's space */
-function neededTrial({ files, connection, log }: Committing): Trial | undefined {
+function neededTrial(
+  { files, connection, log }: Committing,
+  afterRollback: () => Rollback,
+): Trial | undefined {
   const pageCount = log.pragma('page_count');
   const growthBytes = pageCount * log.pageBytes - log.fileBytes();
   if (growthBytes <= 0) return undefined;
@@ -57,7 +65,7 @@ function neededTrial({ files, connection, log }: Committing): Trial | undefined 
   );
   if (growthBytes + cachedBytesMax <= freeBytes) return undefined;
   if (growthBytes > freeBytes) {
-    const rollback = log.afterRollback();
+    const rollback = afterRollback();
     const wasMissing = growthBytes > freeBytes + rollback.freedBytes;
     // If the space was missing before, rows may still be deleted, and the log's usual size be used.
     const isHarmless =
@@ -71,13 +79,13 @@ function neededTrial({ files, connection, log }: Committing): Trial | undefined 
  * While another program holds the checkpoint back, the placeholder can be as large as the log, and
  * every retry would fill the disk with it. So the same trial is not repeated without more space.
  */
-function hasFailedBefore(log: WriteAheadLog, trial: Trial): boolean {
+function hasFailedBefore(log: WriteAheadLog, trial: Trial, afterRollback: () => Rollback): boolean {
   const failed = log.failedTrial;
   if (failed?.growthBytes !== trial.growthBytes) return false;
   if (failed.changedPageCount !== trial.changedPageCount) return false;
   if (trial.freeBytes > failed.freeBytes) return false;
   // A checkpoint may make room too. It changes `growthBytes` only if earlier commits added pages.
-  return (log.afterRollback().pageCount ?? 0) * log.pageBytes > log.fileBytes();
+  return (afterRollback().pageCount ?? 0) * log.pageBytes > log.fileBytes();
 }
 
 /** Only a write refuses a transaction, because some file systems report too little free space. */
