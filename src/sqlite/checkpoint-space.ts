@@ -10,7 +10,7 @@ import type { Connection } from './connection.ts';
 import { type Files, freeBytesOf, isDiskFullError } from './files.ts';
 import { asPrecaution, fullError } from './health.ts';
 import { walLimits } from './log-limits.ts';
-import type { Trial, WriteAheadLog } from './write-ahead-log.ts';
+import type { WriteAheadLog } from './write-ahead-log.ts';
 
 /**
  * A changed row also changes its indexes and the pages above it. SQLite's b-trees have at most 20
@@ -24,22 +24,11 @@ interface Committing {
   readonly log: WriteAheadLog;
 }
 
-type Rollback = ReturnType<WriteAheadLog['afterRollback']>;
-
 /** Commits the open transaction. @throws the failure of the connection, as from a full disk */
 export function commitIfCheckpointFits(database: Committing): void {
-  const { files, connection, log } = database;
-  // This reads the header of every frame in the log, so it is done once at most.
-  let rollback: Rollback | undefined;
-  const afterRollback = (): Rollback => (rollback ??= log.afterRollback());
-  const trial = files.isKept ? neededTrial(database, afterRollback) : undefined;
-  if (trial === undefined) return connection.step('COMMIT');
-  if (hasFailedBefore(log, trial, afterRollback)) throw refusal(connection, trial);
-  log.failedTrial = trial;
-  const descriptor = claimSpace(database, trial);
+  const descriptor = database.files.isKept ? claimSpace(database) : undefined;
   try {
-    connection.step('COMMIT');
-    log.failedTrial = undefined;
+    database.connection.step('COMMIT');
   } catch (error) {
     throw descriptor === undefined ? error : asPrecaution(error);
   } finally {
@@ -47,62 +36,42 @@ export function commitIfCheckpointFits(database: Committing): void {
   }
 }
 
-/** @returns undefined unless the commit could take the checkpoint's space */
-function neededTrial(
-  { files, connection, log }: Committing,
-  afterRollback: () => Rollback,
-): Trial | undefined {
+/** @returns a file that holds the checkpoint's space, if the commit could take that */
+function claimSpace({ files, connection, log }: Committing): number | undefined {
   const pageCount = log.pragma('page_count');
   const growthBytes = pageCount * log.pageBytes - log.fileBytes();
   if (growthBytes <= 0) return undefined;
   const freeBytes = freeBytesOf(files);
-  const { changedPageCount } = connection;
   // The commit writes the changed pages that are still in the cache. SQLite does not tell how many
   // they are, so on a tight disk only the attempt shows whether they fit.
   const cachedBytesMax = Math.min(
     1_024 * connection.cacheKib,
-    (changedPageCount + 1) * pagesPerRowMax * log.pageBytes,
+    (connection.changedPageCount + 1) * pagesPerRowMax * log.pageBytes,
   );
   if (growthBytes + cachedBytesMax <= freeBytes) return undefined;
   if (growthBytes > freeBytes) {
-    const rollback = afterRollback();
+    const rollback = log.afterRollback();
     const wasMissing = growthBytes > freeBytes + rollback.freedBytes;
     // If the space was missing before, rows may still be deleted, and the log's usual size be used.
     const isHarmless =
       pageCount <= (rollback.pageCount ?? 0) || growthBytes <= walLimits.usualBytes;
     if (wasMissing && isHarmless) return undefined;
   }
-  return { growthBytes, changedPageCount, freeBytes };
-}
-
-/**
- * While another program holds the checkpoint back, the placeholder can be as large as the log, and
- * every retry would fill the disk with it. So the same trial is not repeated without more space.
- */
-function hasFailedBefore(log: WriteAheadLog, trial: Trial, afterRollback: () => Rollback): boolean {
-  const failed = log.failedTrial;
-  if (failed?.growthBytes !== trial.growthBytes) return false;
-  if (failed.changedPageCount !== trial.changedPageCount) return false;
-  if (trial.freeBytes > failed.freeBytes) return false;
-  // A checkpoint may make room too. It changes `growthBytes` only if earlier commits added pages.
-  return (afterRollback().pageCount ?? 0) * log.pageBytes > log.fileBytes();
-}
-
-/** Only a write refuses a transaction, because some file systems report too little free space. */
-function claimSpace({ files, connection }: Committing, trial: Trial): number | undefined {
+  // Only a write refuses a transaction, because some file systems report too little free space.
+  // A refusal is not remembered either: the space may return without a change in that report.
   try {
-    return placeholderOf(`${files.path}-space`, trial.growthBytes);
+    return placeholderOf(`${files.path}-space`, growthBytes);
   } catch (error) {
-    if (isDiskFullError(error)) throw refusal(connection, trial);
+    if (isDiskFullError(error))
+      throw connection.fail(
+        asPrecaution(
+          fullError(`the disk has no space for ${growthBytes} more bytes of the database`),
+        ),
+      );
     // A precaution that cannot be taken, as without a free descriptor, must not stop a replica.
     if (isSystemError(error)) return undefined;
     throw error;
   }
-}
-
-function refusal(connection: Connection, { growthBytes }: Trial): Error {
-  const error = fullError(`the disk has no space for ${growthBytes} more bytes of the database`);
-  return connection.fail(asPrecaution(error));
 }
 
 /** Opens a file of this size. It has no name, so not even a kill leaves it behind. */

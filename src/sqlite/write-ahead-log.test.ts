@@ -233,36 +233,28 @@ test('a transaction that fits commits although the disk reports too little space
   assert.ok(!database.connection.raw.isTransaction);
 });
 
-test('a trial that has failed is repeated only with more space, fewer pages or another transaction', async (t) => {
+test('a refused transaction commits once it fits, although no more space is reported', async (t) => {
   const database = await checkpointed(t, 0);
-  const { log, files, connection } = database;
+  const { files, connection } = database;
+  // These pages wait for their checkpoint, as beside a reader in another program.
   spill(connection);
   connection.raw.exec('COMMIT');
-  let bavail = 1_200_000;
-  mockFs(t, 'statfsSync', () => ({ bavail, bsize: 1, blocks: 1 }));
-  const writes = mockFs(t, 'writeSync', () => {
+  mockFs(t, 'statfsSync', () => ({ bavail: 1_200_000, bsize: 1, blocks: 1 }));
+  const writes = mockFs(t, 'writeSync');
+  writes.mockImplementationOnce(() => {
     throw Object.assign(new Error('no space'), { code: 'ENOSPC', syscall: 'write' });
   });
   connection.setCache(32_768);
-  const isTried = (byteCount: number, changedPageCount = 300): boolean => {
-    writes.resetCalls();
-    connection.raw.exec(`BEGIN; INSERT INTO t VALUES (zeroblob(${byteCount}))`);
-    connection.changedPageCount = changedPageCount;
-    assert.throws(
-      () => commitIfCheckpointFits(database),
-      (error) => isFull(error, files),
-    );
-    connection.failure = undefined;
-    connection.raw.exec('ROLLBACK');
-    return writes.callCount() > 0;
+  const commit = (): void => {
+    connection.raw.exec('BEGIN; INSERT INTO t VALUES (zeroblob(50000))');
+    connection.changedPageCount = 300;
+    commitIfCheckpointFits(database);
   };
-  assert.deepEqual([isTried(50_000), isTried(50_000)], [true, false]);
-  bavail += 1;
-  assert.deepEqual([isTried(50_000), isTried(50_000)], [true, false]);
-  assert.deepEqual([isTried(20_000), isTried(20_000, 200)], [true, true]);
-  // Now no checkpoint would change the count, although resetting the log may make room.
-  await log.checkpoint();
-  assert.deepEqual([isTried(20_000), isTried(20_000)], [true, true]);
+  assert.throws(commit, (error) => isFull(error, files));
+  connection.failure = undefined;
+  connection.raw.exec('ROLLBACK');
+  commit();
+  assert.ok(!connection.raw.isTransaction);
 });
 
 test('a small transaction on a tight disk writes no file to hold space', async (t) => {

@@ -43,13 +43,6 @@ export interface LogListener {
   onCheckpointBlocked(bytes: number | undefined): void;
 }
 
-/** An attempt to commit beside a placeholder, a file that holds the checkpoint's space. */
-export interface Trial {
-  readonly growthBytes: number;
-  readonly changedPageCount: number;
-  readonly freeBytes: number;
-}
-
 /** While writes continue, a checkpoint repeats its pass until one has copied few pages. */
 const passesMax = 8;
 const fewPages = 512;
@@ -61,8 +54,6 @@ export class WriteAheadLog {
   /** Set while writes are paused; resolves when they may resume. It never rejects. */
   writePause: Promise<unknown> | undefined;
   listener: LogListener | undefined;
-  /** The last trial, if it has failed (`checkpoint-space.ts`). */
-  failedTrial: Trial | undefined;
   /** The size of a page, which cannot change while there is a log. */
   readonly pageBytes: number;
   readonly #files: Files;
