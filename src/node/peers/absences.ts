@@ -27,15 +27,16 @@ export const stoppingTopic: Topic<object, void, Peers> = {
  * Waits for no answer. A peer that misses the call, or whose release lacks it, logs a crash.
  *
  * @returns settles after two turns of the event loop: HTTP/2 writes the call in the first, and a
- *   peer in this process reads it in the second. Undefined under a virtual clock, which may stand
- *   still while the node closes
+ *   peer in this process reads it in the second. Undefined without peers, and under a virtual
+ *   clock, which may stand still while the node closes
  */
 export function announceStop(peers: Peers): Promise<void> | undefined {
   for (const nodeId of peers.table.keys()) notifyPeer(peers, nodeId, stoppingTopic, {});
   // A node with nothing to finish closes before its next turn.
   peers.outbox.flush();
   const { clock, storeHome } = peers.settings;
-  return storeHome.isRealTime ? nextTurn(clock).then(() => nextTurn(clock)) : undefined;
+  if (!storeHome.isRealTime || peers.table.size === 0) return undefined;
+  return nextTurn(clock).then(() => nextTurn(clock));
 }
 
 /**
