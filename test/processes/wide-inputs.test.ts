@@ -62,7 +62,8 @@ test('a server with a heap of 128 MiB', async (t) => {
   ];
   const serve = ['dist/server/main.js', 'serve', '--machines', 'test/fixtures/wide-services.ts'];
   await using server = new NodeProcess(serve, {
-    command: [process.execPath, '--max-old-space-size=128'],
+    // As `kommander doctor` advises. Otherwise V8 sizes the young generation by the host's memory.
+    command: [process.execPath, '--max-old-space-size=128', '--max-semi-space-size=4'],
     t,
     flags,
     cwd: root,
