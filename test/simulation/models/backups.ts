@@ -8,6 +8,7 @@ import { decodeManifest, FrameKind, framesOf } from '../../../src/node/shared/fo
 import { type SingleBackup, singleSource } from '../../../src/offline/backup/single-source.ts';
 import type { KeyValueMachine } from '../../../src/testing/simulation/clients/key-value-workload.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
+import { reconnectedMs } from '../../../src/testing/simulation/platform/network.ts';
 import { type Model, type ModelProcess, within } from './support/model.ts';
 import { checkRestore, type Write, writing } from './support/restores.ts';
 
@@ -54,6 +55,9 @@ export const model: Model<KeyValueMachine, keyof typeof counters> = {
         }
       },
       async finish(processes) {
+        // A backup asks a quorum of each partition itself, and a cluster can be at rest while two
+        // followers still have a dead connection.
+        await run.sleep(reconnectedMs);
         const process = processes.find(({ node }) => node.status().state === 'running');
         // Its actor may still be making a backup.
         for (let isDone = false; process !== undefined && !isDone; await run.sleep(100)) {
