@@ -5,8 +5,10 @@ import { test } from 'node:test';
 import { must } from '../../../src/base/assert.ts';
 import { encode } from '../../../src/base/codec.ts';
 import { isKommanderError } from '../../../src/base/errors.ts';
+import { sleep } from '../../../src/base/sleep.ts';
 import { hashOfKey } from '../../../src/cluster/hash-ranges.ts';
 import { type CommandContext, command, defineMachine, query } from '../../../src/index.ts';
+import { markDirty } from '../../../src/node/replica/turns.ts';
 import { metaKeys } from '../../../src/node/shared/formats/meta.ts';
 import { encodePayload } from '../../../src/node/shared/formats/payload.ts';
 import {
@@ -21,6 +23,7 @@ import { memoryWal } from '../../../src/wal/memory.ts';
 import { backedUp, restored } from '../../support/backups.ts';
 import { withoutSkips } from '../../support/earlier-version.ts';
 import { nodeCluster, text } from '../../support/node-cluster.ts';
+import { keyMachine, storeCluster } from '../../support/own-stores.ts';
 import { recoverInto, storesOf } from '../../support/recovered-cluster.ts';
 import { named, skip, skipEverywhere, stopOf } from '../../support/skipping.ts';
 
@@ -290,6 +293,33 @@ for (const half of ['first', 'second']) {
     assert.ok(await hasAll());
   });
 }
+
+test('writes that wait at the target of a split go to its source once a single node has given it up', async () => {
+  await using cluster = storeCluster(
+    { nodes: 1 },
+    (store): StateMachine => ({
+      ...keyMachine(store, true),
+      // Meanwhile the partition map gives the keys to the target.
+      async restoreRange() {
+        await sleep(cluster.time, 100);
+        throw new Error('planted');
+      },
+    }),
+  );
+  await cluster.openAll();
+  cluster.node('a').splitPartition(1).catch(ignore);
+  await skip(cluster, 'a', await named(cluster, 'a'));
+  const node = await cluster.open('a');
+  assert.equal(node.partitionMap().changes[0]?.phase, 'settling');
+  // Any event, such as the end of a sync, can give the target a turn before a tick drops it.
+  const { replicas } = must(cluster.seat('a').layers, 'the node is open');
+  const target = must(replicas.partitions.get(2), 'the target has a replica');
+  node.on('partitionsChanged', () => markDirty(replicas, target));
+  const keys = Array.from({ length: 16 }, (_, at) => `key${at}`);
+  await cluster.drive(Promise.all(keys.map((key) => node.route(key).replicate('put', key))));
+  assert.deepEqual(node.partitionMap().changes, []);
+  assert.deepEqual(cluster.store('a', 1).keys.toSorted(), keys.toSorted());
+});
 
 test('a node keeps a bounded number of skips', async () => {
   const skips = Array.from({ length: skipsMax }, (_, at) => ({
