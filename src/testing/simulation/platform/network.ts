@@ -159,7 +159,7 @@ const askTimeoutMs = 2_000;
 const reconnectMsMin = 10;
 const reconnectMsMax = 320;
 /** So long after the last fault, every dead connection has been noticed and made again. */
-export const reconnectedMs = keepAliveMs + 2 * reconnectMsMax;
+export const reconnectedMs: number = keepAliveMs + 2 * reconnectMsMax;
 const outboxBytesMax = 33_554_432;
 const frameBytesMax = 4_456_448;
 const perTenThousand = 10_000;
