@@ -8,6 +8,7 @@ import { type CommandContext, defineMachine, type ReadOptions } from '../../../s
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import type { NodeId } from '../../../src/ports/transport.ts';
 import { oneOf } from '../../../src/testing/simulation/plan/options.ts';
+import { reconnectedMs } from '../../../src/testing/simulation/platform/network.ts';
 import { type Model, type ModelProcess, type ModelRun, within } from './support/model.ts';
 import { answerOf } from './support/model-run.ts';
 
@@ -90,6 +91,8 @@ export const model: Model<StateMachine, keyof typeof counters> = {
         // The only voter cannot be rebuilt.
         const leader = processes.find(({ node }) => node.isLeader(partitionId)) ?? processes[0];
         await repair(story, processes, must(leader, 'it has a replica').node.nodeId);
+        // Over a dead connection, a replica cannot learn that another one has succeeded.
+        await run.sleep(reconnectedMs);
         await tryMistake(story, processes);
       },
     };
