@@ -87,7 +87,9 @@ export const model: Model = recipeModel(counters, (run) => {
         return undefined;
       };
       const isDone = (): boolean => !isTimeSteady || leftOut() === undefined;
-      for (let ms = 0; ms < patience.timeoutMs && !isDone(); ms += 100) await run.sleep(100);
+      // If wrong clocks have taken the log's time ahead, it stands still until they have caught up.
+      const limitMs = patience.timeoutMs + Math.max(0, logMs - run.wallMs());
+      for (let ms = 0; ms < limitMs && !isDone(); ms += 100) await run.sleep(100);
       run.check(isDone(), 'Every due time runs', () => `${leftOut()} has not`);
     },
   };
