@@ -87,7 +87,8 @@ export const model: Model<StateMachine, keyof typeof counters> = {
       },
       async finish(processes) {
         const process = oneOf(run.random, processes);
-        await within(process, () => process.node.read(1));
+        // A lane may still be held up by a frame that was delayed before the faults ended.
+        await within(process, () => process.node.read(1, { timeoutMs: 20_000 }));
         const { added } = (process.machine(1) as unknown as { state: { added: number[] } }).state;
         run.check(
           [...due].every((number) => added.includes(number)) &&
