@@ -87,8 +87,10 @@ export const model: Model = recipeModel(counters, (run) => {
         return undefined;
       };
       const isDone = (): boolean => !isTimeSteady || leftOut() === undefined;
-      // If wrong clocks have taken the log's time ahead, it stands still until they have caught up.
-      const limitMs = patience.timeoutMs + Math.max(0, logMs - run.wallMs());
+      // The log's time stands still until the median of the wall clocks has caught up with it.
+      const wallsMs = workers.map(({ clock }) => clock.wallMs()).sort((one, other) => one - other);
+      const medianMs = wallsMs[(wallsMs.length - 1) >> 1] ?? logMs;
+      const limitMs = patience.timeoutMs + Math.max(0, logMs - medianMs);
       for (let ms = 0; ms < limitMs && !isDone(); ms += 100) await run.sleep(100);
       run.check(isDone(), 'Every due time runs', () => `${leftOut()} has not`);
     },
