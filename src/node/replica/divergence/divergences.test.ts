@@ -318,3 +318,15 @@ test('a difference that was harmless before, or is known already, costs no write
     assert.equal(replica.meta.size, 0);
   }
 });
+
+test('outcomes count again once states that all differed have agreed', () => {
+  const replica = comparedReplica();
+  replica.hear(1, 'a b c');
+  assert.equal(differ(replica, 'result', { index: 2 }), 'none');
+  replica.hear(3, 'ac b');
+  assert.equal(differ(replica, 'result', { index: 4 }), 'none', 'the difference has not ended');
+  replica.hear(4, 'abc');
+  // The verdict on a new difference arrives before its outcomes.
+  replica.hear(5, 'ac b');
+  assert.equal(differ(replica, 'result'), 'fenced: result at 5 by b');
+});

@@ -55,11 +55,17 @@ export function troubledReplicas(replicas: Replicas): [Partition, ReplicaCompari
       comparisonState.difference !== undefined &&
       groupsLeft(replicas, partition, comparisonState.difference).length < 2
     )
-      comparisonState.difference = undefined;
+      endDifference(partition, comparisonState);
     if ((comparisonState.difference ?? comparisonState.failure) !== undefined)
       troubled.push([partition, comparisonState]);
   }
   return troubled;
+}
+
+function endDifference({ outcomes }: Partition, comparisonState: ReplicaComparisons): void {
+  comparisonState.difference = undefined;
+  // The verdict on the next difference may arrive before its outcomes, which must count again.
+  if (outcomes !== undefined) outcomes.isErratic = false;
 }
 
 function groupsLeft(replicas: Replicas, partition: Partition, { groups }: Verdict): NodeId[][] {
@@ -96,7 +102,7 @@ function noteVerdict(replicas: Replicas, verdict: Verdict): void {
   if (difference !== undefined && groupsLeft(replicas, partition, difference).some(isUnanswered))
     return;
   comparisonState.agreedIndex = index;
-  comparisonState.difference = undefined;
+  endDifference(partition, comparisonState);
   const fields = { partitionId, index };
   if (difference !== undefined)
     observeMassEvent(replicas, { level: 'info', name: 'replicas-agree', fields });
