@@ -26,6 +26,8 @@ export const model: Model = recipeModel(counters, (run) => {
   const ended = new Map<number, number>();
   const running = new Map<Given, Worker>();
   let logMs = 0;
+  /** The most by which a timestamp was behind an earlier one. */
+  let setBackMs = 0;
   // Due times are left out or repeated when the time of the log jumps by hours.
   let isTimeSteady = true;
 
@@ -72,6 +74,7 @@ export const model: Model = recipeModel(counters, (run) => {
     steps: [serve, observe],
     applied({ timestamp }, result) {
       logMs = Math.max(logMs, timestampWallMs(timestamp));
+      setBackMs = Math.max(setBackMs, logMs - timestampWallMs(timestamp));
       isTimeSteady &&= Math.abs(timestampWallMs(timestamp) - run.wallMs()) < 600_000;
       const granted = result as Partial<ScheduleRun> | undefined;
       if (granted?.attempt === 3) exhausted.add(granted.dueMs ?? 0);
@@ -87,10 +90,11 @@ export const model: Model = recipeModel(counters, (run) => {
         return undefined;
       };
       const isDone = (): boolean => !isTimeSteady || leftOut() === undefined;
-      // The log's time stands still until the median of the wall clocks has caught up with it.
+      // The next due time comes only when the median of the wall clocks has caught up with the log.
+      // In an idle service, its timer may then be late by the size of that correction.
       const wallsMs = workers.map(({ clock }) => clock.wallMs()).sort((one, other) => one - other);
       const medianMs = wallsMs[(wallsMs.length - 1) >> 1] ?? logMs;
-      const limitMs = patience.timeoutMs + Math.max(0, logMs - medianMs);
+      const limitMs = patience.timeoutMs + Math.max(0, logMs - medianMs) + setBackMs;
       for (let ms = 0; ms < limitMs && !isDone(); ms += 100) await run.sleep(100);
       run.check(isDone(), 'Every due time runs', () => `${leftOut()} has not`);
     },
