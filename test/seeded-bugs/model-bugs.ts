@@ -339,7 +339,7 @@ export const modelBugs: readonly SeededBug[] = [
     model: 'comparison',
     isCompared: true,
     seed: 1,
-    places: [{ function: 'noteVerdict', change: { without: 'difference', at: 2 } }],
+    places: [{ function: 'noteVerdict', change: { without: 'endDifference' } }],
   },
   {
     id: 'rebuild-not-restored',
