@@ -26,8 +26,6 @@ export const model: Model = recipeModel(counters, (run) => {
   const ended = new Map<number, number>();
   const running = new Map<Given, Worker>();
   let logMs = 0;
-  /** The most by which a timestamp was behind an earlier one. */
-  let setBackMs = 0;
   // Due times are left out or repeated when the time of the log jumps by hours.
   let isTimeSteady = true;
 
@@ -74,28 +72,26 @@ export const model: Model = recipeModel(counters, (run) => {
     steps: [serve, observe],
     applied({ timestamp }, result) {
       logMs = Math.max(logMs, timestampWallMs(timestamp));
-      setBackMs = Math.max(setBackMs, logMs - timestampWallMs(timestamp));
       isTimeSteady &&= Math.abs(timestampWallMs(timestamp) - run.wallMs()) < 600_000;
       const granted = result as Partial<ScheduleRun> | undefined;
       if (granted?.attempt === 3) exhausted.add(granted.dueMs ?? 0);
     },
     async finish(workers) {
-      // The faults may have kept every entry from being applied.
-      const untilMs = (logMs || run.wallMs()) + 2_000;
+      // The log's time follows the median of the wall clocks. If that was set back, later due times
+      // have not come yet. The faults may also have kept every entry from being applied.
+      const wallsMs = workers.map(({ clock }) => clock.wallMs()).sort((one, other) => one - other);
+      const medianMs = wallsMs[(wallsMs.length - 1) >> 1] ?? logMs;
+      const untilMs = Math.min(logMs || run.wallMs(), medianMs) + 2_000;
       for (const worker of workers) start(worker);
       const leftOut = (): number | undefined => {
-        const firstMs = Math.min(...begun.keys(), untilMs - (untilMs % 1_000));
-        for (let ms = firstMs; ms <= untilMs; ms += 1_000)
+        const dueTimes = begun.size > 0 ? [...begun.keys()] : [untilMs - (untilMs % 1_000)];
+        const lastMs = Math.max(...dueTimes, untilMs);
+        for (let ms = Math.min(...dueTimes); ms <= lastMs; ms += 1_000)
           if (!(begun.has(ms) || exhausted.has(ms))) return ms;
         return undefined;
       };
       const isDone = (): boolean => !isTimeSteady || leftOut() === undefined;
-      // The next due time comes only when the median of the wall clocks has caught up with the log.
-      // In an idle service, its timer may then be late by the size of that correction.
-      const wallsMs = workers.map(({ clock }) => clock.wallMs()).sort((one, other) => one - other);
-      const medianMs = wallsMs[(wallsMs.length - 1) >> 1] ?? logMs;
-      const limitMs = patience.timeoutMs + Math.max(0, logMs - medianMs) + setBackMs;
-      for (let ms = 0; ms < limitMs && !isDone(); ms += 100) await run.sleep(100);
+      for (let ms = 0; ms < patience.timeoutMs && !isDone(); ms += 100) await run.sleep(100);
       run.check(isDone(), 'Every due time runs', () => `${leftOut()} has not`);
     },
   };
