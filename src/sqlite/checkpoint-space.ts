@@ -62,12 +62,10 @@ function claimSpace({ files, connection, log }: Committing): number | undefined 
   try {
     return placeholderOf(`${files.path}-space`, growthBytes);
   } catch (error) {
-    if (isDiskFullError(error))
-      throw connection.fail(
-        asPrecaution(
-          fullError(`the disk has no space for ${growthBytes} more bytes of the database`),
-        ),
-      );
+    if (isDiskFullError(error)) {
+      const problem = `the disk has no space for ${growthBytes} more bytes of the database`;
+      throw connection.fail(asPrecaution(fullError(problem)));
+    }
     // A precaution that cannot be taken, as without a free descriptor, must not stop a replica.
     if (isSystemError(error)) return undefined;
     throw error;

@@ -20,6 +20,7 @@ import {
 } from './divergences.ts';
 import { outcomesOf } from './outcome-history.ts';
 import { factsOf, resumeDoubts, storeDoubts } from './stored-divergences.ts';
+import { troubledReplicas } from './verdicts.ts';
 
 /** The replica refuses a command, by default at index 5. A caller got another outcome from "b". */
 function differ(replica: ComparedReplica, difference: Difference, more: Partial<Evidence> = {}) {
@@ -327,6 +328,17 @@ test('outcomes count again once states that all differed have agreed', () => {
   assert.equal(differ(replica, 'result', { index: 4 }), 'none', 'the difference has not ended');
   replica.hear(4, 'abc');
   // The verdict on a new difference arrives before its outcomes.
+  replica.hear(5, 'ac b');
+  assert.equal(differ(replica, 'result'), 'fenced: result at 5 by b');
+});
+
+test('outcomes count again once the replicas that all differed have been removed', () => {
+  const replica = comparedReplica('abcde');
+  replica.hear(1, 'a d e');
+  assert.equal(differ(replica, 'result', { index: 2, dissenter: 'd' }), 'none');
+  replica.remove('d');
+  replica.remove('e');
+  assert.deepEqual(troubledReplicas(replica.replicas), []);
   replica.hear(5, 'ac b');
   assert.equal(differ(replica, 'result'), 'fenced: result at 5 by b');
 });

@@ -73,8 +73,7 @@ export function raiseDoubt(replicas: Replicas, partition: Partition, evidence: E
   // Once a comparison has shown that no two replicas have the same state (`isErratic`), none can be
   // the reference, so differences are ignored. Only a `misfit` still counts: an SQL statement that
   // cannot be prepared here, unlike on the peer.
-  outcomes.isErratic =
-    differingVerdict !== undefined && (outcomes.isErratic || doAllDiffer(differingVerdict.groups));
+  outcomes.isErratic ||= differingVerdict !== undefined && doAllDiffer(differingVerdict.groups);
   if (outcomes.isErratic && difference !== 'misfit') return;
   const previousDoubt = outcomes.suspectedDivergence;
   // If no caller got either outcome, only the leader raises a doubt. It does so to have the states
