@@ -25,6 +25,7 @@ import { assertFixedServersWhole, assertServersWhole } from './stored-servers.ts
 import { assertServicesWhole } from './stored-services.ts';
 import { assertSessionsWhole } from './stored-sessions.ts';
 import { assertStandbysWhole } from './stored-standbys.ts';
+import { assertSweepsWhole } from './stored-sweeps.ts';
 import { assertTimerOrderWhole } from './stored-timer-order.ts';
 import { assertTimersWhole } from './stored-timers.ts';
 
@@ -73,6 +74,8 @@ export const checks: Readonly<
   'f83039b/log-rocksdb': assertSessionsWhole,
   'f83039b/log-segment': assertSessionsWhole,
   'f83039b/log-sqlite': assertSessionsWhole,
+  'ea72d37/library-segment': assertSweepsWhole,
+  'ea72d37/library-sqlite': assertSweepsWhole,
 };
 
 const olderCommits = [...releases.keys()].slice(1, -2);

@@ -20,6 +20,7 @@ export const releases: ReadonlyMap<string, number> = new Map([
   ['ead77db', 12], // 0.9.0
   ['91011f5', 13], // 0.10.0
   ['f83039b', 13], // 0.11.0
+  ['ea72d37', 14], // 0.12.0
 ]);
 
 const root = join(import.meta.dirname, '../../..');
