@@ -16,6 +16,7 @@ import {
   leaderNode,
   logKeeper,
   partitionOf,
+  oldestKeyAgeMs,
   stateBytesOf,
 } from './replica/index.ts';
 import type { NodeStatus, PartitionStatus, StatusOptions } from './shared/index.ts';
@@ -84,6 +85,7 @@ function directoryIdOf({ cluster: { genesis } }: Layers, nodeId: string): number
 
 function partitionStatus(layers: Layers, partition: Partition): PartitionStatus {
   const { raft } = partition;
+  const keyAgeMs = oldestKeyAgeMs(layers.replicas, partition);
   return {
     partitionId: partition.id,
     ...machineField(layers.cluster.map, partition.id),
@@ -106,6 +108,7 @@ function partitionStatus(layers: Layers, partition: Partition): PartitionStatus 
       keptBy: logKeeper(layers.replicas, partition),
     },
     stateBytes: shownStateBytes(layers, partition),
+    ...(keyAgeMs !== undefined && { oldestKeyAgeMs: keyAgeMs }),
     queuedProposals: partition.proposals.entries,
     lagging: isLagging(partition),
     stopped: partition.stopError?.message,

@@ -254,6 +254,8 @@ function sessionTableText(entry: SessionEntry): string {
     );
   if (entry.kind === 'decide')
     return escapeControlCharacters(`decide ${entry.ticket} ${entry.decision}${rest}`);
+  if (entry.kind === 'expireOwn')
+    return `expire the library's own cached responses through entry ${entry.throughIndex}, and overdue tickets`;
   if (entry.kind === 'expire')
     return `expire cached responses through entry ${entry.throughIndex}, and overdue tickets`;
   return escapeControlCharacters(Object.values(entry).join(' '));

@@ -1,5 +1,6 @@
 // The status of a node on a terminal.
 
+import { durationText } from '../../base/wording.ts';
 import type { StatusJson } from '../../http/operators/json/status.ts';
 import type { Wire } from '../remote/wire.ts';
 import { memoryLines } from '../terminal/memory-text.ts';
@@ -10,6 +11,7 @@ export function statusTable(status: Wire<StatusJson>): string {
   const hasSizes = status.partitions.some(({ stateBytes }) => typeof stateBytes === 'number');
   const hasVersions = status.partitions.some((each) => typeof each.machineVersion === 'number');
   const hasNames = status.partitions.some(({ machine }) => machine !== undefined);
+  const hasKeys = status.partitions.some((each) => typeof each.oldestKeyAgeMs === 'number');
   const columns = [
     'partition',
     'role',
@@ -21,6 +23,7 @@ export function statusTable(status: Wire<StatusJson>): string {
     ...(hasSizes ? (['stateBytes'] as const) : []),
     ...(hasNames ? (['machine'] as const) : []),
     ...(hasVersions ? (['machineVersion'] as const) : []),
+    ...(hasKeys ? (['oldestKeyAge'] as const) : []),
   ] as const;
   const rows = status.partitions
     .map(
@@ -33,6 +36,10 @@ export function statusTable(status: Wire<StatusJson>): string {
             }
           : each,
     )
+    .map(({ oldestKeyAgeMs: ageMs, ...rest }) => ({
+      ...rest,
+      oldestKeyAge: typeof ageMs === 'number' ? durationText(ageMs) : undefined,
+    }))
     .map((each) => columns.map((name) => String(each[name] ?? '-')));
   const roster = status.roster.map(
     ({ node, endpoint, reachable, phase = 'member' }) =>

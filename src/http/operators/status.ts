@@ -52,6 +52,7 @@ export function getStatus(served: Attached, context: RouteContext): HttpAnswer {
       queuedProposals: each.queuedProposals,
       keys: each.hasReplica ? served.keyCounts?.of(each.partitionId) : undefined,
       stateBytes: each.stateBytes,
+      ...(each.oldestKeyAgeMs !== undefined && { oldestKeyAgeMs: each.oldestKeyAgeMs }),
       ...(each.machineVersion !== undefined && { machineVersion: each.machineVersion }),
       lagging: each.lagging,
       stopped: each.stopped,

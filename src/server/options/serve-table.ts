@@ -291,7 +291,7 @@ export const serveOptionTable = {
     value: duration('milliseconds', sessionMsMin, node.sessionMs.max),
     help: 'milliseconds for which an Idempotency-Key is remembered after its write',
     note: 'the same on every node',
-    byDefault: node.sessionMs.byDefault,
+    otherwise: 'a day while there is room, and at least 300000',
   },
   sessionsMax: {
     value: integer('N', node.sessionsMax.min, node.sessionsMax.max),

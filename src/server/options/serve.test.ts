@@ -42,7 +42,6 @@ test('three options are enough, the others have stated defaults', () => {
     tickMs: 50,
     electionTicks: 20,
     checkpointBytes: 67_108_864,
-    sessionMs: 300_000,
     sessionsMax: 1_000_000,
     watchesMax: 1_024,
     watchHistoryBytes: 33_554_432,

@@ -51,6 +51,7 @@ const standardOutput = 1;
 const passedOnNames = [
   'voters',
   'removeAfterMs',
+  'sessionMs',
   'keyRouting',
   'replicationFactor',
   'balance',
@@ -175,7 +176,6 @@ function nodeOptionsOf(options: ServeOptions): Omit<NodeOptions, 'wal' | 'transp
     tickMs: options.tickMs,
     electionTicks: options.electionTicks,
     checkpointBytes: options.checkpointBytes,
-    sessionMs: options.sessionMs,
     sessionsMax: options.sessionsMax,
     holdGeneration: options.holdGeneration ?? ownGeneration,
     snapshotsFrom: options.snapshotsFrom,

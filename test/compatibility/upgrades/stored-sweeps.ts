@@ -143,7 +143,7 @@ const stranding = {
     ...inMemory('clerks'),
     version: 2,
     previous: defineMachine(inMemory('clerks')),
-    migrate(counts) {
+    migrate(counts: Counts) {
       for (const [key, count] of [...counts]) counts.set(`copy of ${key}`, count);
     },
   }),

@@ -26,6 +26,7 @@ export interface StatusJson {
     readonly stopped: string | null;
     readonly hasReplica?: boolean;
     readonly stateBytes?: number | null;
+    readonly oldestKeyAgeMs?: number;
     readonly machineVersion?: number | null;
   }[];
   readonly failure?: string | null;

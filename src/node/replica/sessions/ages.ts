@@ -18,8 +18,11 @@ import { storeMetaLazily } from '../storage/queue.ts';
 
 /** Marks are `sessionMs` divided by this apart, or more. */
 const marksPerSession = 12;
-/** The oldest of so many is older than any receipt that must be kept. */
-const marksMax = 2 * marksPerSession;
+/** The oldest of so many is older than `sessionMs` and its grace period. */
+const recentMarksMax = 17;
+/** The marks before those are `keyMs` divided by this apart, so that the oldest has that age. */
+const marksPerKey = 6;
+const marksMax = recentMarksMax + marksPerKey + 1;
 /** The most time that a crash loses, for every `partitionsPerWrite` partitions with marks. */
 const storedMsMax = 60_000;
 const partitionsPerWrite = 256;
@@ -129,16 +132,26 @@ function addAges(replicas: Replicas, ages: Ages, indexMax: LogIndex = Infinity):
     atMs: nowMs(replicas) - ageMs,
   }));
   const all = [...(replicas.sessionWork.marks.get(ages.partitionId) ?? []), ...added];
+  const spaced = spacedBy(
+    gapMs(replicas),
+    all.sort((a, b) => a.atMs - b.atMs),
+  );
+  const earlier = spacedBy(replicas.settings.keyMs / marksPerKey, spaced.slice(0, -recentMarksMax));
+  const marks = [...earlier, ...spaced.slice(-recentMarksMax)].slice(-marksMax);
+  replicas.sessionWork.marks.set(ages.partitionId, marks);
+  return marks;
+}
+
+/** Leaves out the marks that follow another too soon. @param all oldest first */
+function spacedBy(gapMsMin: number, all: readonly AgeMark[]): AgeMark[] {
   const marks: AgeMark[] = [];
   let index = 0;
-  for (const mark of all.sort((a, b) => a.atMs - b.atMs)) {
+  for (const mark of all) {
     index = Math.max(index, mark.index);
     // Ages are rounded, so the gap between two marks may have lost a millisecond.
-    if (mark.atMs - (marks.at(-1)?.atMs ?? -Infinity) >= gapMs(replicas) - 1)
+    if (mark.atMs - (marks.at(-1)?.atMs ?? -Infinity) >= gapMsMin - 1)
       marks.push({ ...mark, index });
   }
-  marks.splice(0, marks.length - marksMax);
-  replicas.sessionWork.marks.set(ages.partitionId, marks);
   return marks;
 }
 

@@ -5,7 +5,7 @@
 // session table.
 
 import { assert } from '../../../base/assert.ts';
-import { ownerOf, type SessionTable } from '../state/sessions.ts';
+import { isChosenKey, ownerOf, type SessionTable } from '../state/sessions.ts';
 import { decidedMax, receiptsOf, resultBytesMax, resultBytesOf } from './table-updates.ts';
 
 /** @throws AssertionError naming the broken invariant */
@@ -31,7 +31,10 @@ function checkReceipts(sessionTable: SessionTable): void {
       'Invariant: the session table includes its receipts',
     );
     assert(
-      receipt.sinceIndex > sessionTable.expiredIndex,
+      receipt.sinceIndex >
+        (isChosenKey(receipt.id?.session ?? '')
+          ? sessionTable.expiredIndex
+          : sessionTable.ownExpiredIndex),
       'Invariant: expired receipts are forgotten',
     );
     bytes += resultBytesOf(receipt);

@@ -130,7 +130,9 @@ test('the values up to an index include it', () => {
   table.set('k0', receiptOf('k0', pageRows + 1));
   table.set('k1', receiptOf('k1', 1));
   assert.deepEqual(
-    byIndex(table.values(pageRows + 1)).map(({ sinceIndex }) => sinceIndex),
+    byIndex(table.values({ afterIndex: 1, throughIndex: pageRows + 1 })).map(
+      ({ sinceIndex }) => sinceIndex,
+    ),
     Array.from({ length: pageRows }, (_, at) => at + 2),
   );
 });

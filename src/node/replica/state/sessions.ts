@@ -4,7 +4,7 @@
 // when it first needs it.
 
 import { assert } from '../../../base/assert.ts';
-import { clientKeyPrefix } from '../../../base/client-keys.ts';
+import { clientKeyPrefix, serverKeyPrefix } from '../../../base/client-keys.ts';
 import { LazyMap, LazySet } from '../../../base/lazy-collections.ts';
 import type { Timestamp } from '../../../ports/clock.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -96,6 +96,12 @@ export interface SessionTable {
   hasAskedForAges: boolean;
   /** Every receipt whose `sinceIndex` is at most this index has been forgotten. */
   expiredIndex: LogIndex;
+  /** The same for all but the keys that callers have chosen. At least `expiredIndex`. */
+  ownExpiredIndex: LogIndex;
+  /** `index` at the last review of what is due to expire. */
+  reviewedIndex: LogIndex;
+  /** The last result of `oldestKeyOf`, which saves a search while that receipt stays. */
+  oldestKey: Receipt | undefined;
   /** This leader has proposed an expiry that has not ended. */
   isExpiring: boolean;
 }
@@ -117,6 +123,9 @@ export function newSessionTable(): SessionTable {
     openingTicketBytes: new LazyMap(),
     hasAskedForAges: false,
     expiredIndex: 0,
+    ownExpiredIndex: 0,
+    reviewedIndex: 0,
+    oldestKey: undefined,
     isExpiring: false,
   };
 }
@@ -153,18 +162,32 @@ export const keyPrefix = 'k';
 /** The sessions of `kommander/client` begin with this. */
 export const clientPrefix: string = keyPrefix + clientKeyPrefix;
 
+const serverPrefix = keyPrefix + serverKeyPrefix;
+
+/** Whether a session is an idempotency key that a caller has chosen, and not the library. */
+export function isChosenKey(session: string): boolean {
+  return ownerOf(session) === keyPrefix;
+}
+
 /**
- * The owner against whose limit a session counts: `clientPrefix`, `keyPrefix` for other keys, or
- * the replica id of a node.
+ * The owner against whose limit a session counts: `clientPrefix`, `serverPrefix`, `keyPrefix` for
+ * other keys, or the replica id of a node.
  */
 export function ownerOf(session: string): string {
   if (session.startsWith(clientPrefix)) return clientPrefix;
+  if (session.startsWith(serverPrefix)) return serverPrefix;
   return session.startsWith(keyPrefix) ? keyPrefix : session.slice(0, session.indexOf('.'));
 }
 
 /** The sessions that count against `sessionsMax`. */
-export function keyCountOf({ sessionCounts }: SessionTable): number {
-  return (sessionCounts.get(keyPrefix) ?? 0) + (sessionCounts.get(clientPrefix) ?? 0);
+export function keyCountOf(sessionTable: SessionTable): number {
+  const { sessionCounts } = sessionTable;
+  const ownCount = (sessionCounts.get(clientPrefix) ?? 0) + (sessionCounts.get(serverPrefix) ?? 0);
+  return ownCount + chosenKeyCountOf(sessionTable);
+}
+
+export function chosenKeyCountOf({ sessionCounts }: SessionTable): number {
+  return sessionCounts.get(keyPrefix) ?? 0;
 }
 
 export function countSession(
@@ -195,6 +218,8 @@ export interface SessionWork {
   readonly marks: Map<PartitionId, AgeMark[]>;
   /** When the marks were last stored, on the monotonic clock. */
   storedAtMs: number;
+  /** The memory that the chosen keys of each table may take (`sessions/room.ts`). */
+  tableBytesMax: number;
 }
 
 export function newSessionWork(): SessionWork {
@@ -203,6 +228,7 @@ export function newSessionWork(): SessionWork {
     sightings: new WeakMap(),
     marks: new Map(),
     storedAtMs: 0,
+    tableBytesMax: Infinity,
   };
 }
 

@@ -162,6 +162,11 @@ export interface PartitionStatus {
   readonly log: LogStatus;
   /** The approximate size of a snapshot of this replica; undefined while it is not known. */
   readonly stateBytes?: number | undefined;
+  /**
+   * The age of the oldest [idempotency key](docs/build/writes.md#retries) that this replica
+   * remembers, without the library's own; absent if it has none.
+   */
+  readonly oldestKeyAgeMs?: number;
   readonly queuedProposals: number;
   /** The replica has not applied what a peer had applied an election timeout ago. */
   readonly lagging: boolean;

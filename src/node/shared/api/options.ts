@@ -211,7 +211,8 @@ export interface NodeOptions {
   readonly proposalTimeoutMs?: number;
   /**
    * Milliseconds for which a leader remembers an [idempotency key](docs/build/writes.md#retries) or
-   * the decision of a ticket. Range: 100 to 2,147,483,647. Default: 300,000.
+   * the decision of a ticket. Unless you give it, your keys stay for a day while there is room.
+   * Range: 100 to 2,147,483,647. Default: 300,000.
    */
   readonly sessionMs?: number;
   /**
@@ -223,7 +224,7 @@ export interface NodeOptions {
   /**
    * Refuses the features that would prevent a
    * [downgrade](docs/operate/upgrade.md#keep-a-downgrade-possible) to this generation of releases.
-   * Range: 1 to 14. Default: 14.
+   * Range: 1 to 15. Default: 15.
    */
   readonly holdGeneration?: number;
   /**

@@ -2,6 +2,7 @@
 // deduplication although their request has no idempotency key. A session is reused with a rising
 // sequence, so the pool grows only to the number of concurrent writes.
 
+import { serverKeyPrefix } from '../../../base/client-keys.ts';
 import { writeTimeoutMs } from '../../../http/idempotency.ts';
 import type { WriteOptions } from '../../../index.ts';
 import type { KeyWriter } from './state.ts';
@@ -18,9 +19,9 @@ export async function withSession<Result>(
   const { node } = writer;
   if (options.idempotencyKey !== undefined) return await write(options);
   const idle = writer.idleSessions;
-  // No key of an HTTP client has a tab, and a node never issues the same timestamp twice.
+  // A node never issues the same timestamp twice.
   const session = idle.pop() ?? {
-    idempotencyKey: `\t${node.nodeId} ${node.timestamp()}`,
+    idempotencyKey: `${serverKeyPrefix}${node.nodeId} ${node.timestamp()}`,
     sequence: 0,
   };
   session.sequence += 1;
