@@ -286,6 +286,14 @@ export const modelBugs: readonly SeededBug[] = [
     test: 'test/node/reads/lease-and-bounded-reads.test.ts',
     places: [{ function: 'tryWithin', change: { condition: 'never', at: 2 } }],
   },
+  {
+    id: 'local-answer-not-compared',
+    says: 'A node without a replica takes any answer of a new leader for a local read.',
+    profile: 'leases',
+    model: 'reads',
+    seed: 16,
+    places: [{ function: 'queryThere', change: { condition: 'always', at: 2 } }],
+  },
   // Change feed
   {
     id: 'feed-hides-moves',
