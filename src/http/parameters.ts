@@ -15,10 +15,9 @@ export const consistencyNames = ['consistency', 'max-staleness-ms'] as const;
 /** @throws INVALID_ARGUMENT */
 export function parseConsistency(
   parameters: Readonly<Partial<Record<(typeof consistencyNames)[number], string>>>,
-  byDefault: 'linearizable' | 'local',
 ): ReadOptions {
   const consistency =
-    parseChoice('consistency', parameters.consistency, consistencies) ?? byDefault;
+    parseChoice('consistency', parameters.consistency, consistencies) ?? 'linearizable';
   const name = 'max-staleness-ms';
   const maxStalenessMs = parseInteger(name, parameters[name], { min: 0, max: 2_147_483_647 });
   if (consistency === 'bounded' && maxStalenessMs !== undefined)

@@ -21,7 +21,7 @@ export function listing(list: keyof Listed): RecipeRoute {
       checkPrefix(caller, prefix);
       const max = pageMax[list];
       const limit = parseInteger('limit', parameters.limit, { min: 1, max }) ?? max;
-      const read = parseConsistency(parameters, 'linearizable');
+      const read = parseConsistency(parameters);
       const request = { prefix, after, limit };
       const { entries, next } = await pageReaders[list](service.recipes.context(), request, read);
       return jsonAnswer(200, shownTo(caller, { [list]: entries, next }));

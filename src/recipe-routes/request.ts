@@ -54,7 +54,7 @@ function routeOf(access: 'read' | 'write', names: readonly string[], action: Act
       const parameters = parseQuery(context.query, names);
       const given = parseIdempotency(context, parameters['idempotency-age-ms'], service);
       const once = scopedOptions(caller, name, given);
-      const read = parseConsistency(parameters, 'linearizable');
+      const read = parseConsistency(parameters);
       const recipes = service.recipes.context();
       const request = { service, context, recipes, name, parameters, once, read };
       return jsonAnswer(200, await action(request));

@@ -147,7 +147,7 @@ export const serverDecoders: readonly Decoder[] = [
       parseInteger('limit', values.limit, { min: 1, max: 10_000 });
       parseLifetime(values);
       parseForward(values.forward);
-      parseConsistency(values, 'local');
+      parseConsistency(values);
       if (!path.startsWith('/v1/kv/')) return;
       const captured = path.slice('/v1/kv/'.length);
       if (captured !== '') parseKey(captured);

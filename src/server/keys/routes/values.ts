@@ -91,7 +91,7 @@ async function writeCommand(
 export async function getValue(store: ServedKeys, context: HttpContext): Promise<HttpAnswer> {
   const { key, parameters } = parseKeyed(context, [...consistencyNames, 'forward']);
   context.caller.check('read', { key });
-  const consistency = parseConsistency(parameters, 'linearizable');
+  const consistency = parseConsistency(parameters);
   const forward = parseForward(parameters.forward);
   const options = { forward, signal: context.signal, ...consistency };
   const preconditions = parsePreconditions(context.headers);
