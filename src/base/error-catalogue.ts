@@ -304,9 +304,9 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
    */
   WAIT_TIMEOUT: transient,
   /**
-   * The partition's recipes are at a limit, or its journal is full for a consumer with `whenFull:
-   * "refuse"`. Remove jobs or other data of the recipes, use another partition, or let the consumer
-   * catch up.
+   * The partition's recipes are at a limit, its journal is full of events that a consumer or hold
+   * has not read, or too many messages are unsent. Remove jobs or other data of the recipes, or let
+   * the consumer catch up, or remove it.
    */
   STATE_FULL: transient,
   /**

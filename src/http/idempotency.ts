@@ -1,6 +1,6 @@
-// Parses what makes an HTTP write safe to retry. The node remembers the result of a write for
-// `sessionMs` under its header `Idempotency-Key` (draft-ietf-httpapi-idempotency-key-header), and
-// gives that result to a retry. We add three things to the draft:
+// Parses what makes an HTTP write safe to retry. The node remembers the result of a write for at
+// least `sessionMs` under its header `Idempotency-Key` (draft-ietf-httpapi-idempotency-key-header),
+// and gives that result to a retry. We add three things to the draft:
 //
 // - A sequence lets one key serve many writes, made one at a time. A higher number is a new write,
 //   and the same number is a retry.
@@ -107,7 +107,7 @@ export function callerTimeoutsMs(headers: RouteContext['headers']): (number | un
  * @throws SESSION_EXPIRED, SERVER_STARTING
  */
 export function idempotentWriteOptions(
-  { idempotencyKey, sequence = 0, ageMs }: Pick<Operation, 'idempotencyKey' | 'sequence' | 'ageMs'>,
+  { idempotencyKey, sequence, ageMs }: Pick<Operation, 'idempotencyKey' | 'sequence' | 'ageMs'>,
   { node, sessionMs, dates }: SessionSettings,
   timing: CallerTiming,
 ): HandleOptions {
@@ -132,7 +132,8 @@ export function idempotentWriteOptions(
   const { timeoutMs: callerTimeoutMs } = timing;
   const _answerByMs =
     callerTimeoutMs && nowMs + Math.max(callerTimeoutMs - transitMs, callerTimeoutMs / 2);
-  return { idempotencyKey, timeoutMs: writeTimeoutMs, sequence, _began, _answerByMs };
+  const options = { idempotencyKey, timeoutMs: writeTimeoutMs, _began, _answerByMs };
+  return sequence === undefined ? options : { ...options, sequence };
 }
 
 /**

@@ -15,8 +15,8 @@ import {
   isLagging,
   leaderNode,
   logKeeper,
-  partitionOf,
   oldestKeyAgeMs,
+  partitionOf,
   stateBytesOf,
 } from './replica/index.ts';
 import type { NodeStatus, PartitionStatus, StatusOptions } from './shared/index.ts';

@@ -204,6 +204,7 @@ function serviceText(step: LeaderStep): string {
   if (step.kind === 'fire' || step.kind === 'fireExcept') return 'fire the timers that are due';
   if (step.kind === 'orderFailedTimers') return 'keep failed timers in order from now on';
   if (step.kind === 'keepFailedTimers') return 'keep failed timers from now on';
+  if (step.kind === 'guard') return 'keep the events of consumers from now on';
   if (step.kind === 'sweep') return 'trim the journal';
   if (step.kind === 'shed') return 'drop finished runs, because memory is full';
   if (step.kind === 'journal') return `run version ${step.version}, with an upgraded journal`;

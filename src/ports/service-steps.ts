@@ -70,6 +70,10 @@ export interface Agenda {
   readonly _hasSweeps?: boolean;
   /** Likewise, while its leader should append the step `sweep`. */
   readonly _isSweepWanted?: boolean;
+  /** Likewise, once it has applied the step `guard`. */
+  readonly _guardsConsumers?: boolean;
+  /** Likewise, while its leader should append that step. */
+  readonly _isGuardWanted?: boolean;
   /** Only the workflows report this: the bytes that they can drop for a full memory, by rank. */
   readonly _sheddableBytes?: readonly number[];
   /** Only the library's machines report this, while there are later versions than the state's. */
@@ -121,6 +125,11 @@ export type LeaderStep =
    * generation 13 stops at this step.
    */
   | { readonly kind: 'sweep'; readonly keyRouting: (typeof keyRoutings)[number] }
+  /**
+   * From now on, a consumer loses no event unless it has `whenFull: 'drop'`. A release of
+   * generation 14 stops at this step.
+   */
+  | { readonly kind: 'guard' }
   /** Drops half of the data of this rank in `_sheddableBytes`, within `sheddingMs`. */
   | { readonly kind: 'shed'; readonly rank: number }
   /** A `fire` becomes this when some of its timers are skipped. See also `statementLimitStep`. */
@@ -183,6 +192,7 @@ export const serviceStepCodec: Codec<LeaderStep> = versioned(
     orderFailedTimers: {},
     sweep: { keyRouting: choice(keyRoutings) },
     shed: { rank: whole },
+    guard: {},
   }),
 );
 

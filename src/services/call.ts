@@ -17,4 +17,9 @@ export interface Call {
    * shared by all callers.
    */
   readonly hidesCaller?: boolean | undefined;
+  /**
+   * A consumer of the same service makes this call for an event, so it passes a full journal.
+   * Earlier releases treat such an entry as damaged: see the feature `guardedConsumers`.
+   */
+  readonly isOfHandler?: boolean | undefined;
 }

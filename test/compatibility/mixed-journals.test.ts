@@ -112,7 +112,7 @@ async function upgrade(t: TestContext, files: string, store: Store): Promise<voi
   assert.ok((await wayBack()) <= 13);
 
   await start('b', present);
-  const sweeping = () => until('the journal sweeps', async () => (await wayBack()) === 14);
+  const sweeping = () => until('the journal sweeps', async () => (await wayBack()) >= 14);
   assert.equal(await isOvertaken(node, present, 'upgraded', sweeping), false);
 }
 

@@ -8,6 +8,7 @@ import type { Agenda, JournalStage } from '../../ports/service-steps.ts';
 import type { Replica } from './apply-entry.ts';
 import { latestCodeIds } from './code-ids.ts';
 import { workflowsKey } from './commands.ts';
+import { isGuardWanted } from './consumers.ts';
 import { blockingConsumerOf, isCrowdedByRefusals, isSweepWanted } from './journal.ts';
 import { isJournalUpgraded } from './journal-watermarks.ts';
 import { isBlockedByOutbox } from './messages/outgoing-messages.ts';
@@ -62,6 +63,8 @@ export function agendaOf(replica: Replica): Agenda {
     ...(!version.isPlain && !definition.builtIn && { journal: journalStage(replica, version) }),
     ...(header.marks.sweeps && { _hasSweeps: true }),
     ...(!definition.builtIn && isSweepWanted(store, version) && { _isSweepWanted: true }),
+    ...(header.guardsConsumers && { _guardsConsumers: true }),
+    ...(isGuardWanted(header) && { _isGuardWanted: true }),
     ...(sheddableBytes && { _sheddableBytes: sheddableBytes }),
     ...(currentVersion &&
       currentVersion.number < newest.number && { _migrations: migrationsOf(replica) }),

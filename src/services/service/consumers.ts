@@ -38,7 +38,9 @@ import {
   type TimerSettlement,
 } from './failed-timers.ts';
 import { isKey } from './formats.ts';
+import type { Header } from './header.ts';
 import { trimJournal } from './journal.ts';
+import { asReader } from './journal-readers.ts';
 import {
   addConsumer,
   type Consumer,
@@ -51,6 +53,7 @@ import {
   ownedRanges,
   type ReadKind,
   readKinds,
+  upgradeMarks,
 } from './journal-watermarks.ts';
 import { failedName } from './message-formats.ts';
 import { isJournalCursor, type JournalCursor, type Loss, resumePositionsOf } from './pages.ts';
@@ -75,6 +78,8 @@ export type ConsumerStep = { readonly name: string } & (
    * tests whether the journal is upgraded.
    */
   | { readonly kind: 'configure'; readonly guarded?: readonly ReadKind[] }
+  /** Also guards the consumer's refusals, if it reads them and its events are guarded. */
+  | { readonly kind: 'guard'; readonly refusals: boolean }
   /** Acknowledges records, reports failures, and renews or ends the claim, in one entry. */
   | ({ readonly kind: 'exchange' } & RunnerWrite)
   /** Retries or removes a record that has failed permanently. */
@@ -109,12 +114,15 @@ export function applyConsumerStep(context: EntryContext, step: unknown): Failure
     retryTimers(store, step.failureIds);
     return undefined;
   }
-  const { marks } = store.header;
+  const { marks, guardsConsumers } = store.header;
+  // Until then, a replica may run a release that refuses this step.
+  if (step.kind === 'guard' && !guardsConsumers)
+    return invalid('the step of a consumer is not valid');
   const consumer = consumerIn(marks, step.name);
   // A failed record can be retried only for a consumer that is no hold, or if it is a failed
   // message: those are stored under the pseudo-consumer `failedName`.
   const canRetry = consumer?.isHold === false || step.name === failedName;
-  if (step.kind === 'open') return openConsumer(marks, step);
+  if (step.kind === 'open') return openConsumer(store.header, step);
   const needsBefore = needsOf(marks, step.name);
   if (step.kind === 'remove') {
     marks.consumers = marks.consumers.filter((each) => each !== consumer);
@@ -123,11 +131,29 @@ export function applyConsumerStep(context: EntryContext, step: unknown): Failure
     retryOrRemoveFailed(context, step);
   else if (consumer === undefined || step.kind === 'settle')
     return cursorGone('removed', step.name);
-  else if (step.kind !== 'configure') applyRunnerStep(context, consumer, step);
+  else if (step.kind === 'guard') {
+    if (step.refusals && consumer.guarded?.length !== 0) consumer.guarded = kindsReadBy(step);
+  } else if (step.kind !== 'configure') applyRunnerStep(context, consumer, step);
   else if (step.guarded !== undefined) consumer.guarded = [...new Set(step.guarded)];
   const hasChanged = needsOf(marks, step.name) !== needsBefore;
   trimJournal(store, version, hasChanged ? 'consumer' : 'other');
   return undefined;
+}
+
+/** Whether the leader should append the step `guard`. A merge may bring consumers that need it. */
+export function isGuardWanted({ marks, guardsConsumers }: Header): boolean {
+  return marks.consumers.some(({ guarded }) => !guardsConsumers || guarded === undefined);
+}
+
+/**
+ * Applies that step: `whenFull` is `refuse` for each consumer that has not chosen, or is new. But
+ * one that has lost events already cannot go on, and would stop all commands for nothing.
+ */
+export function guardConsumers(header: Header): void {
+  upgradeMarks(header.marks);
+  header.guardsConsumers = true;
+  for (const consumer of header.marks.consumers)
+    consumer.guarded ??= asReader(header.marks, consumer, 'event').isOvertaken ? [] : ['event'];
 }
 
 /** What a sweep's counts for a consumer depend on. A renewed claim or a failed attempt keeps it. */
@@ -172,7 +198,8 @@ function applyRunnerStep(
   forgetFinished(consumer);
 }
 
-function openConsumer(marks: Marks, step: ConsumerStep & { kind: 'open' }): Failure | undefined {
+function openConsumer(header: Header, step: ConsumerStep & { kind: 'open' }): Failure | undefined {
+  const { marks } = header;
   const { name, isHold } = step;
   const existing = consumerIn(marks, name);
   if (existing === undefined && marks.consumers.length >= consumerCountMax) {
@@ -191,10 +218,15 @@ function openConsumer(marks: Marks, step: ConsumerStep & { kind: 'open' }): Fail
     if (typeof start === 'string') return cursorGone(start, name);
     overlay(positions, range, start.positions);
   }
-  if (existing === undefined) addConsumer(marks, { name, isHold, positions, claims: [] });
+  const guard = header.guardsConsumers && { guarded: kindsReadBy(step) };
+  if (existing === undefined) addConsumer(marks, { name, isHold, positions, claims: [], ...guard });
   else overlay(existing.positions, step.range, positions);
   if (isHold) forgetUnhandled(marks, name);
   return undefined;
+}
+
+export function kindsReadBy({ refusals }: { readonly refusals: boolean }): ReadKind[] {
+  return refusals ? ['event', 'refusal'] : ['event'];
 }
 
 function isStep(value: unknown): value is ConsumerStep {
@@ -202,6 +234,7 @@ function isStep(value: unknown): value is ConsumerStep {
   if (!isName(step.name)) return false;
   if (step.kind === 'open') return isJournalCursor(step) && typeof step.isHold === 'boolean';
   if (step.kind === 'remove') return true;
+  if (step.kind === 'guard') return typeof step.refusals === 'boolean';
   if (step.kind === 'configure')
     return step.guarded === undefined || isListOf(step.guarded, isReadKind);
   if (step.kind === 'settle')
@@ -222,13 +255,10 @@ function invalid(message: string): Failure {
   return new Failure({ code: 'INVALID_ARGUMENT', message, details: { argument: 'consumer' } });
 }
 
-/**
- * The outcome of a command that was not run, because a consumer with `whenFull: 'refuse'` is too
- * far behind.
- */
+/** The outcome of a command that was not run, because a consumer is too far behind. */
 export function journalFull({ name }: Consumer): Failure {
   const reason = `the journal is full of records that the consumer "${name}" has not read`;
-  const message = `${reason}, and it has whenFull: 'refuse'; nothing was changed. Try again when it has caught up, or remove it`;
+  const message = `${reason}; nothing was changed. Try again when it has caught up. If it is no longer needed, remove it with node.removeConsumer(service, ${JSON.stringify(name)})`;
   return new Failure({ code: 'STATE_FULL', message, details: { reason } });
 }
 

@@ -36,12 +36,14 @@ export function encodeBinaryCall(call: Call): Uint8Array | undefined {
 
 /**
  * Layout: `[name, key, firstVersion, lastVersion, ...inputs]`. With a caller, the second field is
- * `[key, caller]`. The call may run in any version of the service from the first to the last. It
- * has one input for all of them, or one for each, as that version's schema has parsed it.
+ * `[key, caller]`, and for the call of a handler `[key, caller or null, true]`. The call may run in
+ * any version of the service from the first to the last. It has one input for all of them, or one
+ * for each, as that version's schema has parsed it.
  */
 function fieldsOf(call: Call): readonly unknown[] {
   const { name, firstVersion, lastVersion, inputs, caller } = call;
-  const key = caller === undefined ? call.key : [call.key, caller];
+  const withCaller = caller === undefined ? call.key : [call.key, caller];
+  const key = call.isOfHandler ? [call.key, caller ?? null, true] : withCaller;
   // JSON has no `undefined`, and a call without input is common.
   if (inputs.length !== 1) return [name, key, firstVersion, lastVersion, ...inputs];
   return inputs[0] === undefined
@@ -53,9 +55,9 @@ function fieldsOf(call: Call): readonly unknown[] {
 export function decodeCall(bytes: Uint8Array): Call {
   const fields = fieldsIn(bytes);
   const list: readonly unknown[] = Array.isArray(fields) ? fields : [];
-  const [name, keyOrPair, firstVersion, lastVersion] = list;
-  const isPair = Array.isArray(keyOrPair) && keyOrPair.length === 2 && isCallerId(keyOrPair[1]);
-  const key: unknown = isPair ? keyOrPair[0] : keyOrPair;
+  const [name, keyOrList, firstVersion, lastVersion] = list;
+  const origin = Array.isArray(keyOrList) ? originIn(keyOrList) : undefined;
+  const key: unknown = origin === undefined ? keyOrList : (keyOrList as unknown[])[0];
   const inputs = list.length === 5 ? [list[4]] : list.slice(4);
   if (
     typeof name === 'string' &&
@@ -66,9 +68,18 @@ export function decodeCall(bytes: Uint8Array): Call {
     (inputs.length <= 1 || inputs.length === lastVersion - firstVersion + 1)
   ) {
     const call = { name, key, firstVersion, lastVersion, inputs };
-    return isPair ? { ...call, caller: keyOrPair[1] as string } : call;
+    return origin === undefined ? call : { ...call, ...origin };
   }
   throw new MalformedBytesError('the bytes are not a call');
+}
+
+/** Who has made a call, if the list with its key is valid. */
+function originIn(list: readonly unknown[]): Pick<Call, 'caller' | 'isOfHandler'> | undefined {
+  const [, caller, isOfHandler] = list;
+  if (list.length === 2) return isCallerId(caller) ? { caller } : undefined;
+  if (list.length !== 3 || isOfHandler !== true) return undefined;
+  if (caller === null) return { isOfHandler };
+  return isCallerId(caller) ? { caller, isOfHandler } : undefined;
 }
 
 function fieldsIn(bytes: Uint8Array): unknown {

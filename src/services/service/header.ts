@@ -38,6 +38,8 @@ export interface Header extends LogTime {
   keepsFailedTimers?: true;
   /** Absent while a failed timer loses its time, as in feature generation 12. */
   ordersFailedTimers?: true;
+  /** Absent while a consumer without `whenFull` loses events, as up to feature generation 14. */
+  guardsConsumers?: true;
   /**
    * The id of the bundled (frozen) code that has applied the last entry. A merge clears it until
    * the next entry.
@@ -45,13 +47,15 @@ export interface Header extends LogTime {
   code?: { readonly version: number; readonly id: string };
 }
 
-export const formatMax = 4;
+export const formatMax = 5;
 
 /**
  * The format of a snapshot or database, so that releases with other rules for timers or for the
  * journal refuse it.
  */
-export function formatOf({ keepsFailedTimers, ordersFailedTimers, marks }: Header): number {
+export function formatOf(header: Header): number {
+  const { keepsFailedTimers, ordersFailedTimers, guardsConsumers, marks } = header;
+  if (guardsConsumers) return 5;
   if (marks.sweeps) return 4;
   if (ordersFailedTimers) return 3;
   return keepsFailedTimers ? 2 : 1;
@@ -104,6 +108,7 @@ export function mergedHeader(
   };
   const keepsFailedTimers = target.keepsFailedTimers ?? source.keepsFailedTimers;
   const ordersFailedTimers = target.ordersFailedTimers ?? source.ordersFailedTimers;
+  const guardsConsumers = target.guardsConsumers ?? source.guardsConsumers;
   const marks = mergedMarks(target.marks, source.marks, merge);
   return {
     header: {
@@ -114,6 +119,7 @@ export function mergedHeader(
       ...imports,
       ...(keepsFailedTimers && { keepsFailedTimers }),
       ...(ordersFailedTimers && { ordersFailedTimers }),
+      ...(guardsConsumers && { guardsConsumers }),
     },
     delaysMs: [time.timeMs - targetTime.timeMs, time.timeMs - sourceTime.timeMs],
   };

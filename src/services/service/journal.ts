@@ -35,6 +35,12 @@ import type { Version } from './versions.ts';
 
 const defaultBounds = { keptMs: 60_000, keptBytes: 262_144, bytesMax: 16_777_216 } as const;
 
+/**
+ * The calls of handlers may fill a journal to this multiple of `bytesMax`. They emit events too,
+ * which come after the backlog, and may be larger than those that were handled.
+ */
+export const handlersFactor = 8;
+
 export function addRecord(
   store: ServiceStore,
   { version, entry }: { readonly version: Version; readonly entry: CommandEntry },
@@ -155,6 +161,12 @@ export function blockingConsumerOf(store: ServiceStore, version: Version): Consu
   for (const consumer of store.header.marks.consumers)
     if (consumer.guarded !== undefined && isBlocking(store, version, consumer)) return consumer;
   return undefined;
+}
+
+/** Whether the calls of consumers' handlers may still pass a journal that is full. */
+export function hasRoomForHandlers({ journal }: ServiceStore, version: Version): boolean {
+  const { event, refusal } = journal.tally.bytes;
+  return Math.max(event, refusal) <= handlersFactor * journalBoundsOf(version).bytesMax;
 }
 
 /**

@@ -94,6 +94,10 @@ export interface Page {
   readonly claims: readonly DeliveryLease[] | undefined;
   /** The consumer's unsuccessful attempts: handlers that have failed, and claims that ran out. */
   readonly deliveries?: Deliveries | undefined;
+  /** The partition has applied the step `guard`, so all members know the calls of handlers. */
+  readonly guardsConsumers?: true | undefined;
+  /** The journal has more than a quarter of `bytesMax`. */
+  readonly isCrowded?: boolean | undefined;
   /** The service's time, against which claims and the next attempts are due. */
   readonly timeMs: number;
 }

@@ -116,6 +116,8 @@ test('the status names the generation of each node, and who holds each feature b
       'journalSweeps bcde',
       'workflows6 bcde',
       'stalledJobs bcde',
+      'lastingKeys bcde',
+      'guardedConsumers bcde',
     ],
   );
 });
@@ -147,6 +149,8 @@ test('the status names every feature whose first use would end the way back', as
       'journalSweeps',
       'workflows6',
       'stalledJobs',
+      'lastingKeys',
+      'guardedConsumers',
     ],
   );
 });
@@ -284,6 +288,8 @@ test('the hold of one node refuses every feature that would end the way back, un
     'journalSweeps c:hold',
     'workflows6 c:hold',
     'stalledJobs c:hold',
+    'lastingKeys c:hold',
+    'guardedConsumers c:hold',
   ]);
   assert.deepEqual([status.wayBack.generation, status.nodes[2]?.holdGeneration], [1, 1]);
 
@@ -317,6 +323,8 @@ test('the hold of one node refuses every feature that would end the way back, un
     'journalSweeps c:hold',
     'workflows6 c:hold',
     'stalledJobs c:hold',
+    'lastingKeys c:hold',
+    'guardedConsumers c:hold',
   ]);
 });
 

@@ -69,7 +69,7 @@ for (const store of stores) {
   test(`in ${store}, the events of a failing key that exceed the journal do end its consumer, or have commands refused (slow)`, async () => {
     const mixed = texts(200, (at) => (at % 2 === 0 ? 'a' : otherKeys(at)));
     await using dropping = await outbox({ store });
-    const ended = await failingConsumer(dropping);
+    const ended = await failingConsumer(dropping, { whenFull: 'drop' });
     assert.deepEqual(await trickle(dropping, mixed), new Set());
     await dropping.until(() => ended.error !== undefined, 'the end', 10_000);
     assert.equal(ended.error, 'CURSOR_GONE');
@@ -91,7 +91,7 @@ for (const store of stores) {
     const keys = [1, 2].map((id) => candidates.find((key) => node.partitionOf(key) === id) ?? '');
     const backlog = texts(60, (at) => keys[at % 2] ?? '');
     async function whileAbsent(work: () => Promise<unknown>): Promise<number | string> {
-      const before = cluster.consume(() => {});
+      const before = cluster.consume(() => {}, { whenFull: 'drop' });
       await cluster.run(200);
       await before.stop();
       await work();

@@ -75,12 +75,12 @@ test('nodes that run one consumer share its events, and one takes over from anot
   );
 });
 
-test('beyond bytesMax a consumer is overtaken and holds nothing, and writes go on', async () => {
+test('beyond bytesMax a consumer that may drop is overtaken and holds nothing, and writes go on', async () => {
   await using cluster = await opened(counters, { nodes: 1 });
   const { drive } = cluster;
   const node = cluster.node('a');
-  follow(node.subscribe(counters, mails), () => new Promise(() => {}));
-  await cluster.run(10);
+  follow(node.subscribe(counters, { ...mails, whenFull: 'drop' }), () => new Promise(() => {}));
+  await cluster.run(50);
   await cluster.addAll(20);
   assert.equal((await drive(node.consumers(counters)))[0]?.isOvertaken, true);
   await assert.rejects(drive(node.subscribe(counters, { ...mails, from: 'now' }).next()), {
@@ -109,7 +109,7 @@ test('a hold keeps the events after a cursor, and the cursor decides', async () 
     node.subscribe(counters, options),
     ({ state }) => state?.isFirst || new Promise(() => {}),
   );
-  await cluster.run(10);
+  await cluster.run(50);
   await cluster.addAll(3);
   const { items } = follow(node.subscribe(counters, { ...options, after: slow.items[1]?.cursor }));
   await cluster.run(10);

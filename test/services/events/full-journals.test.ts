@@ -62,7 +62,7 @@ for (const store of stores) {
     await using cluster = await outbox({ store });
     const node = cluster.node('a');
     const fullness = () => node.metrics().find(({ name }) => name.endsWith('consumer.fullness'));
-    await leaveConsumer(cluster);
+    await leaveConsumer(cluster, { whenFull: 'drop' });
     await cluster.send('say', texts(10));
     await cluster.send('deny', texts(20));
     assert.deepEqual(await cluster.findings(), []);

@@ -228,7 +228,7 @@ async function follow(
   try {
     for await (const item of process.node.subscribe(service, {
       ...options,
-      ...(hold && { hold }),
+      ...(hold && { hold, whenFull: 'drop' }),
     })) {
       if (turn !== subscriber.turn) return;
       if (item.event !== undefined) {
@@ -269,7 +269,13 @@ async function consume(world: World, process: ModelProcess, end: Promise<unknown
   const { run, service, journal, consumed, retention } = world;
   const ending = new AbortController();
   void end.then(() => ending.abort());
-  const options = { consumer: 'mails', from: 'oldest', leaseMs, signal: ending.signal } as const;
+  const options = {
+    consumer: 'mails',
+    from: 'oldest',
+    whenFull: 'drop',
+    leaseMs,
+    signal: ending.signal,
+  } as const;
   while (!ending.signal.aborted && !world.isConsumerGone) {
     try {
       for await (const { event } of process.node.subscribe(service, options)) {

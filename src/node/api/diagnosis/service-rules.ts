@@ -72,7 +72,7 @@ const stages: Readonly<
     cause: 'consumer-stuck',
     severity: 'warning',
     problem: 'does not keep up with its events',
-    nextStep: `${checkHandler} If it is no longer needed, remove it with \`node.removeConsumer\`. Unless it has whenFull: 'refuse', its events are dropped when the journal is full.`,
+    nextStep: `${checkHandler} If it is no longer needed, remove it with \`node.removeConsumer\`. When the journal is full, commands are refused; with whenFull: 'drop', its events are dropped instead.`,
   },
   blocking: {
     cause: 'consumer-stuck',
@@ -85,7 +85,7 @@ const stages: Readonly<
     severity: 'critical',
     problem: 'has lost events that it had not read',
     nextStep:
-      "Repair what the events should have caused. Then remove it with `node.removeConsumer`, and subscribe with the option from. A larger journal.bytesMax or whenFull: 'refuse' prevents this.",
+      "Repair what the events should have caused. Then remove it with `node.removeConsumer`, and subscribe with the option from. To prevent this, subscribe with whenFull: 'refuse', or raise journal.bytesMax.",
   },
 };
 

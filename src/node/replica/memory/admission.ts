@@ -73,10 +73,10 @@ export function checkRoom(
  * Whether the write has taken effect already, so that its caller only wants to learn the outcome.
  */
 function isDuplicate({ sessionTable }: Partition, { once }: Write): boolean {
-  if (once?.idempotencyKey === undefined) return false;
+  if (once?.idempotencyKey === undefined || once.replacedIndex !== undefined) return false;
   return hasReceipt(sessionTable, {
     session: keyPrefix + once.idempotencyKey,
-    sequence: once.sequence,
+    sequence: once.sequence ?? 0,
   });
 }
 

@@ -14,6 +14,7 @@ import {
   checkUpgraded,
   featureObstacles,
   noteBuiltInVersion,
+  noteConsumersGuarded,
   noteFailedTimersKept,
   noteImportsUsed,
   noteJournalSweeps,
@@ -93,6 +94,7 @@ export function noteVersion(replicas: Replicas, partition: Partition, agenda: Ag
   partition.versionState.facts = agenda;
   if (agenda.journal === 'upgraded') noteJournalUpgraded(replicas.peers);
   if (agenda._hasSweeps) noteJournalSweeps(replicas.peers);
+  if (agenda._guardsConsumers) noteConsumersGuarded(replicas.peers);
   if (agenda._keepsFailedTimers)
     noteFailedTimersKept(replicas.peers, agenda._ordersFailedTimers === true);
   if (agenda.isWorkflows) noteWorkflowsVersion(replicas.peers, agenda.version);

@@ -107,7 +107,7 @@ export interface SubscribeOptions<Refusals = boolean, Query = string, Input = un
   /**
    * What happens when the records that a `consumer` or `hold` has not read fill a journal: they are
    * dropped, or commands are refused with STATE_FULL. The cluster keeps the last value that was
-   * given. At first: `drop`.
+   * given. At first: `refuse`.
    */
   readonly whenFull?: 'drop' | 'refuse';
   /** Milliseconds for which a partition may be unavailable, 1 … 2^31 - 1. Default: 60,000. */

@@ -89,7 +89,9 @@ export async function runHooks(
         return handle(key, data, attempt);
       },
       {
-        ...{ consumer, from: 'oldest', whenFull, leaseMs: 1_000, signal: ending.signal },
+        ...{ consumer, from: 'oldest', leaseMs: 1_000, signal: ending.signal },
+        // To refuse is the default.
+        ...(whenFull === 'drop' && { whenFull }),
         ...{ attempts, backoffMs: 10, concurrency: oneOf(random, [1, 3, 16]), onError },
       },
     );

@@ -39,6 +39,7 @@ export function writeOptionsOf(call: Call, inputs: Inputs, options: HandleOption
     _began,
     _isUrgent: options._isUrgent,
     _answerByMs: options._answerByMs,
+    _replacedIndex: options._replacedIndex,
     _feature: call.caller === undefined ? undefined : 'callers',
   };
   // The node refuses a misspelt name, and warns of any other unknown name.

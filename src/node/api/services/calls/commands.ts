@@ -20,6 +20,8 @@ import { isOvertaken } from './build-calls.ts';
 import { CallTime } from './call-time.ts';
 import { withRetry, writeOptionsOf } from './command-options.ts';
 import { isGivenKey } from './drawn-keys.ts';
+import { isCallOfHandler } from './handler-calls.ts';
+import { keyedCallOf, replacingOptions } from './lacking-room.ts';
 import {
   asCaller,
   directDestination,
@@ -48,7 +50,11 @@ export function commandCaller(
     try {
       const options: CallOptions =
         callOptions === undefined ? noOptions : checkedOptions(callOptions);
-      const callerMethod = options.caller === undefined ? method : asCaller(method, options.caller);
+      const { access } = method;
+      const isOfHandler = access.passesHandlers && isCallOfHandler(access.machine);
+      const ownMethod = isOfHandler ? { ...method, isOfHandler } : method;
+      const callerMethod =
+        options.caller === undefined ? ownMethod : asCaller(ownMethod, options.caller);
       const parsing = (method.parse ?? parsedInput)(method.operation, rawInput);
       if (isThenable(parsing))
         return applyHandler(
@@ -71,6 +77,26 @@ export function commandCaller(
  * @throws as `replicate`
  */
 export function writeParsed(
+  method: Method,
+  rawInput: unknown,
+  input: unknown,
+  options: CallOptions,
+  resultHandler?: ResultHandler,
+): Promise<unknown> {
+  const keyed = keyedCallOf(method.access.owner.timing.clock, options);
+  if (keyed === undefined) return writeOnPath(method, rawInput, input, options, resultHandler);
+  return writeOnPath(method, rawInput, input, options, {
+    finish(commit) {
+      const again = replacingOptions(keyed, commit);
+      if (again !== undefined) return writeOnPath(method, rawInput, input, again, resultHandler);
+      return resultHandler === undefined ? commit : resultHandler.finish(commit);
+    },
+    noteFailure: (error) => resultHandler?.noteFailure(error),
+  });
+}
+
+/** Writes a command on the fast path if it can, and otherwise on the slow one. */
+function writeOnPath(
   method: Method,
   rawInput: unknown,
   input: unknown,

@@ -121,6 +121,7 @@ async function callAt(
     inputs,
     caller: method.caller,
     hidesCaller: method.hidesCaller,
+    isOfHandler: method.isOfHandler,
   };
 }
 

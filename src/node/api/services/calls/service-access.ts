@@ -51,6 +51,11 @@ export interface ServiceAccess {
   readonly parts: Parts;
   /** The result of `node.service`, once it was called. */
   handle: object | undefined;
+  /**
+   * Whether all members are known to understand the calls of handlers (`handler-calls.ts`).
+   * @owner node/api/services/events
+   */
+  passesHandlers: boolean;
 }
 
 /** One command or query of a service. */
@@ -69,6 +74,8 @@ export interface Method {
   readonly caller?: string;
   /** The query runs without `context.caller`, so that several callers can share its answer. */
   readonly hidesCaller?: true;
+  /** @see Call.isOfHandler */
+  readonly isOfHandler?: true;
   /** Replaces `parsedInput`, for an input that comes from outside. */
   readonly parse?: typeof parsedInput;
   /** Checks a command again if its schema has generated a new key (`drawn-keys.ts`). */
@@ -100,6 +107,7 @@ export function accessTo(owner: Owner, requestedMachine: unknown): ServiceAccess
     personalQueries: new Set(),
     parts: new Map(),
     handle: undefined,
+    passesHandlers: false,
   };
   accesses.set(machine as object, access);
   return access;
@@ -158,10 +166,19 @@ export function isSettled(
 
 /** A call with a single input, for all versions that share the newest version's input schema. */
 export function singleInputCall(method: Method, key: string, input: unknown): Call {
-  const { access, name, sameSince, caller, hidesCaller } = method;
+  const { access, name, sameSince, caller, hidesCaller, isOfHandler } = method;
   const lastVersion = access.versions.newest.number;
   const firstVersion = access.versions.builds === undefined ? sameSince : lastVersion;
-  return { name, key, firstVersion, lastVersion, inputs: [input], caller, hidesCaller };
+  return {
+    name,
+    key,
+    firstVersion,
+    lastVersion,
+    inputs: [input],
+    caller,
+    hidesCaller,
+    isOfHandler,
+  };
 }
 
 /**

@@ -42,6 +42,7 @@ import { badArgument } from '../../../shared/index.ts';
 import type { SendingCommand } from '../../state/services/messages.ts';
 import { type Timing, withQueryTimeLimit } from './call-time.ts';
 import type { Direct } from './direct.ts';
+import { keyedCallOf, replacingOptions } from './lacking-room.ts';
 import type { MachineKeys } from './machine-keys.ts';
 import { outcomeFinder } from './outcomes.ts';
 
@@ -211,8 +212,11 @@ export function typedRoute<State, Command, Result, Queries>(
   });
   const calls: Omit<TypedRoute<State, Command, Result, Queries>, 'partitionId'> = {
     async replicate(command: Command, options?: WriteOptions) {
-      const { type, data } = sharedEntryOf(machine, command);
-      const commit = await target.replicate(type, data, options);
+      const keyed = keyedCallOf(owner.timing.clock, options);
+      const { type, data } = keyed ? machine.encode(command) : sharedEntryOf(machine, command);
+      const first = await target.replicate(type, data, options);
+      const again = keyed && replacingOptions(keyed, first);
+      const commit = again === undefined ? first : await target.replicate(type, data, again);
       // With a ticket, the write waits for `commit` or `rollback`, and has no result yet.
       return (
         commit.ticket === undefined ? resultOf(commit.result) : withPartitionId(commit)

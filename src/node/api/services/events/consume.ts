@@ -12,6 +12,7 @@ import { isKommanderError } from '../../../../base/errors.ts';
 import { uniformSpans } from '../../../../base/hash-spans.ts';
 import { onAbort } from '../../../../base/on-abort.ts';
 import { instanceOf } from '../../../../services/machine.ts';
+import { runAsHandler } from '../calls/handler-calls.ts';
 import type { MachineRange } from '../calls/machine-keys.ts';
 import type { ServiceAccess } from '../calls/service-access.ts';
 import { runAssignment } from './assignment.ts';
@@ -41,7 +42,7 @@ export async function consume(work: ConsumerContext): Promise<void> {
     await runUntilAborted({
       ...work,
       subscription: { ...subscription, limits: { ...subscription.limits, signal: run.signal } },
-      handler: (item) => run.handle(() => handler(item)),
+      handler: (item) => run.handle(() => runAsHandler(access.machine, () => handler(item))),
     });
   } finally {
     await run.end();

@@ -1,36 +1,53 @@
-// Stores the settings of a named subscription, by writing a `configure` entry (a "step") to every
-// partition. This is done for a subscription that has a name (the option `consumer` or `hold`).
-// Counting delivery attempts and the option `whenFull` need a journal that was upgraded to the
-// format of release generation 7 (docs/internals/sessions-and-feeds.md). A partition with an older
-// journal refuses the step, and its leader then upgrades the journal. So the step is retried until
-// it is accepted.
+// Stores the settings of a named subscription, by writing an entry (a "step") to every partition.
+// This is done for a subscription that has a name (the option `consumer` or `hold`). The steps need
+// a journal in a later format (docs/internals/sessions-and-feeds.md). A partition with an older
+// journal refuses them, and its leader then upgrades the journal. So a step is retried until it is
+// accepted.
 
 import { doubled } from '../../../../base/backoff.ts';
 import { isKommanderError, KommanderError } from '../../../../base/errors.ts';
 import { allHashes } from '../../../../base/hash-spans.ts';
-import type { ReadKind } from '../../../../services/service/journal-watermarks.ts';
-import { type Journals, retryPauseMs } from './journals.ts';
+import { type ConsumerStep, kindsReadBy } from '../../../../services/service/consumers.ts';
+import type { Journals } from './journals.ts';
 import type { SubscriptionSettings } from './subscribe-options.ts';
 
+/** The leader upgrades a journal at its next tick. */
+const firstPauseMs = 10;
 /** The pauses grow to this, because each attempt is a write, and an upgrade may take long. */
 const pauseMsMax = 5_000;
 
-/** @throws UPGRADE_NEEDED after `timeoutMs` */
-export async function configure(journals: Journals, settings: SubscriptionSettings): Promise<void> {
-  const { consumer, hold, whenFull, refusals, limits } = settings;
+/** Waits until every partition keeps the unread records, unless the cluster cannot do that yet. */
+export async function guard(journals: Journals, settings: SubscriptionSettings): Promise<void> {
+  const { consumer, hold, refusals } = settings;
   const name = consumer ?? hold;
   if (name === undefined) return;
-  const { clock } = journals.access.owner.timing;
-  const kinds: ReadKind[] = refusals ? ['event', 'refusal'] : ['event'];
-  const step = {
+  try {
+    await writeEverywhere(journals, { kind: 'guard', name, refusals });
+    journals.access.passesHandlers = true;
+  } catch (error) {
+    // The leaders make up for it when all members have been upgraded.
+    if (!isKommanderError(error, 'UPGRADE_NEEDED')) throw error;
+  }
+}
+
+/** Stores `whenFull`, and lets attempts be counted. @throws UPGRADE_NEEDED after `timeoutMs` */
+export async function configure(journals: Journals, settings: SubscriptionSettings): Promise<void> {
+  const { consumer, hold, whenFull } = settings;
+  const name = consumer ?? hold;
+  if (name === undefined) return;
+  await writeEverywhere(journals, {
     kind: 'configure',
     name,
     // The partition refuses commands rather than drop an unread record of a `guarded` kind.
-    ...(whenFull && { guarded: whenFull === 'refuse' ? kinds : [] }),
-  } as const;
-  const deadlineMs = clock.monotonicMs() + limits.timeoutMs;
+    ...(whenFull && { guarded: whenFull === 'refuse' ? kindsReadBy(settings) : [] }),
+  });
+}
+
+async function writeEverywhere(journals: Journals, step: ConsumerStep): Promise<void> {
+  const { clock } = journals.access.owner.timing;
+  const deadlineMs = clock.monotonicMs() + journals.limits.timeoutMs;
   await journals.forEach(allHashes, async (range) => {
-    for (let pauseMs = retryPauseMs; ; pauseMs = doubled(pauseMs, 1, pauseMsMax)) {
+    for (let pauseMs = firstPauseMs; ; pauseMs = doubled(pauseMs, 1, pauseMsMax)) {
       try {
         return await journals.write(range, step);
       } catch (error) {
@@ -38,7 +55,7 @@ export async function configure(journals: Journals, settings: SubscriptionSettin
         if (!isKommanderError(error, 'INVALID_ARGUMENT')) throw error;
       }
       const restMs = Math.floor(deadlineMs - clock.monotonicMs());
-      if (restMs <= 0) throw upgradeNeeded(name);
+      if (restMs <= 0) throw upgradeNeeded(step.name);
       await journals.pause(Math.min(pauseMs, restMs));
     }
   });

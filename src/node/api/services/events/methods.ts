@@ -13,6 +13,7 @@ import type { ConsumerProgress } from '../../../../services/service/consumers.ts
 import { failedName } from '../../../../services/service/message-formats.ts';
 import type { EventMethods, SubscribeOptions, WaitOptions } from '../../../shared/index.ts';
 import { badArgument, checkedOptions } from '../../../shared/index.ts';
+import { markLoopBodies } from '../calls/handler-calls.ts';
 import type { MachineRange } from '../calls/machine-keys.ts';
 import { accessTo } from '../calls/service-access.ts';
 import type { Owner } from '../calls/typed-handles.ts';
@@ -30,10 +31,16 @@ export function eventMethods(ownerOf: () => Owner): EventMethods {
     const owner = ownerOf();
     return `${owner.node.nodeId} ${owner.timeMs()} ${++subscriptionCount}`;
   };
-  async function* subscribe(machine: unknown, options?: SubscribeOptions): AsyncGenerator<object> {
+  async function* read(machine: unknown, options?: SubscribeOptions): AsyncGenerator<object> {
     const access = accessTo(ownerOf(), machine);
     const runner = newRunner();
     yield* itemsOf(access, await subscriptionSettings(access, options), runner);
+  }
+  function subscribe(machine: unknown, options?: SubscribeOptions): AsyncGenerator<object> {
+    const items = read(machine, options);
+    if ((options?.consumer ?? options?.hold) !== undefined)
+      markLoopBodies(items, () => accessTo(ownerOf(), machine).machine);
+    return items;
   }
   function journalsOf(machine: unknown, options: WaitOptions | undefined): Journals {
     const owner = ownerOf();

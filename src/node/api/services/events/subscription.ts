@@ -35,11 +35,12 @@ import { cursorGone } from '../../../../services/service/consumers.ts';
 import { passGaps } from '../../../../services/service/journal-watermarks.ts';
 import type { Loss, Page, PageRequest } from '../../../../services/service/pages.ts';
 import { aborted } from '../../../shared/index.ts';
+import { trackHandlers } from '../calls/handler-calls.ts';
 import type { MachineRange } from '../calls/machine-keys.ts';
 import { queryInBuild } from '../calls/mixed-calls.ts';
 import type { ServiceAccess } from '../calls/service-access.ts';
 import { Alarms } from './alarms.ts';
-import { configure } from './consumer-configuration.ts';
+import { configure, guard } from './consumer-configuration.ts';
 import { type Cursor, emptyCursor, formatCursor } from './cursor.ts';
 import { contentOf, hashAndIdOf } from './items.ts';
 import { Journals, retryPauseMs } from './journals.ts';
@@ -96,8 +97,11 @@ export async function beginSubscription(
   if (from === 'oldest' && consumer === undefined)
     overlay(subscription.unbound, allHashes, cursor.positions, (_old, at) => (at === 0 ? 1 : 0));
   const rangesWithoutConsumer: MachineRange[] = [];
+  // A stored consumer does not say whether it reads refusals.
+  let needsGuard = refusals;
   await journals.forEach(allHashes, async (range) => {
     const page = await readPage(subscription, range, 'probe');
+    needsGuard ||= page?.guardsConsumers === undefined;
     if (page === undefined || (state !== undefined && !hasPositions(cursor, range))) return;
     moveCursorToPageStart(subscription, page);
     if (page.claims === undefined) rangesWithoutConsumer.push(range);
@@ -109,6 +113,7 @@ export async function beginSubscription(
       journals.write(range, { ...step, range, positions: uniformSpans(0) }),
     );
   }
+  if (needsGuard) await guard(journals, subscription);
   if (needsUpgrade || subscription.whenFull !== undefined) await configure(journals, subscription);
 }
 
@@ -192,6 +197,8 @@ export async function readPage(
   const { value: page, index } = read;
   if (typeof page === 'string') throw cursorGone(page, consumer).toError(false);
   if (kind === 'records' && seemsLost(page)) throw cursorGone('removed', consumer).toError(false);
+  if (page.guardsConsumers) journals.access.passesHandlers = true;
+  if (page.isCrowded && (consumer ?? subscription.hold) !== undefined) trackHandlers();
   return { ...page, range, index };
 }
 

@@ -52,7 +52,11 @@ export function tickServiceSteps(replicas: Replicas): void {
   const timeMs = timeMsOf(replicas);
   for (const [partition, agenda] of agendas) {
     if (!mayAppendSteps(replicas, partition)) agendas.delete(partition);
-    else if (isStepDue(replicas, agenda, timeMs) || isSweepDue(replicas, agenda))
+    else if (
+      isStepDue(replicas, agenda, timeMs) ||
+      isSweepDue(replicas, agenda) ||
+      isGuardDue(replicas, agenda)
+    )
       changedPartitions.add(partition);
   }
   for (const partition of changedPartitions) {
@@ -80,9 +84,14 @@ async function fireDueTimers(replicas: Replicas, partition: Partition): Promise<
       // its journal (the events kept for subscribers) should get the later format.
       reviewSwitch(replicas, partition);
       if (replicas.cluster.genesis.isReadOnly) return;
+      if (isGuardDue(replicas, agenda)) {
+        await submitStep(replicas, partition, { kind: 'guard' });
+        continue;
+      }
       if (agenda.journal === 'wanted' && isFeatureAvailable(replicas.peers, 'journals'))
         await submitStep(replicas, partition, { kind: 'journal', version: agenda.version });
-      const mayBecomeDue = agenda._ordersFailedTimers === 'wanted' || agenda._isSweepWanted;
+      const mayBecomeDue =
+        agenda._ordersFailedTimers === 'wanted' || agenda._isSweepWanted || agenda._isGuardWanted;
       if (agenda.dueMs === undefined && !mayBecomeDue) agendas.delete(partition);
       else agendas.set(partition, agenda);
       const { keyRouting } = replicas.cluster.map;
@@ -117,6 +126,10 @@ function isStepDue({ peers }: Replicas, agenda: Agenda, timeMs: number): boolean
 
 function isSweepDue({ peers }: Replicas, { _isSweepWanted, _hasSweeps }: Agenda): boolean {
   return _isSweepWanted === true && (_hasSweeps ?? isFeatureAvailable(peers, 'journalSweeps'));
+}
+
+function isGuardDue({ peers }: Replicas, { _isGuardWanted }: Agenda): boolean {
+  return _isGuardWanted === true && isFeatureAvailable(peers, 'guardedConsumers');
 }
 
 /** No later entry of this leader has an earlier time. */
