@@ -4,7 +4,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { must } from '../../../src/base/assert.ts';
 import { clientKeyPrefix, serverKeyPrefix } from '../../../src/base/client-keys.ts';
+import { countSession } from '../../../src/node/replica/state/sessions.ts';
 import { counters } from '../../support/counter-cluster.ts';
 import { type NodeCluster, nodeCluster } from '../../support/node-cluster.ts';
 
@@ -149,7 +151,10 @@ test('a leader forgets no key of the entries that it has yet to apply', async ()
   await cluster.run(1_000);
   writes.push(node.replicate(1, 'put', 'key', { idempotencyKey: 'payment' }));
   await cluster.run(1_000);
-  // As after a start, when the node has read the ages of entries that it must still replay.
+  // As a new leader, which has not appended that key itself, and knows the ages from its peers.
+  const table = must(tableOf(cluster), 'the first write has made it');
+  table.newSessions.delete('kpayment');
+  countSession(table, 'kpayment', -1);
   const index = statusOf(cluster)?.lastIndex ?? 0;
   const nowMs = cluster.time.monotonicMs();
   const marks = [hourMs, 2 * minuteMs].map((ageMs) => ({ index, stamp: 0, atMs: nowMs - ageMs }));
