@@ -62,7 +62,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'sessions',
     seed: 2,
-    places: [{ function: 'dueExpiry', change: { replace: '>=', by: '<', at: 2 } }],
+    places: [{ function: 'expiryAt', change: { replace: '>=', by: '<', at: 2 } }],
   },
   {
     id: 'sessions-never-expire',
@@ -70,7 +70,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'sessions',
     seed: 2,
-    places: [{ function: 'dueExpiry', change: { property: 'throughIndex', is: '0' } }],
+    places: [{ function: 'expiryAt', change: { property: 'throughIndex', is: '0' } }],
   },
   {
     id: 'sessions-without-limit',
@@ -132,7 +132,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'moments',
     model: 'sessions',
     test: 'test/node/sessions/sessions.test.ts',
-    places: [{ function: 'dueExpiry', change: { property: 'throughStamp', is: '0' } }],
+    places: [{ function: 'expiryAt', change: { property: 'throughStamp', is: '0' } }],
   },
   {
     id: 'transaction-follows-first-key',
@@ -205,7 +205,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'tickets',
     seed: 2,
-    places: [{ function: 'expire', beside: 'absorb', change: { condition: 'always', at: 3 } }],
+    places: [{ function: 'expire', beside: 'absorb', change: { condition: 'always', at: 6 } }],
   },
   {
     id: 'ticket-in-both-halves',

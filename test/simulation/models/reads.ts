@@ -65,8 +65,10 @@ export const model: Model<KeyValueMachine, keyof typeof counters> = {
       writeCount: 0,
     };
     const { electionMs } = run.settings;
-    // With the longer pause, partitions sleep while they are read.
-    const writePauseMs = oneOf(run.random, [1, 1, 8]) * electionMs;
+    // With the longest pause, partitions sleep while they are read. With the shortest, a node
+    // without a replica has just written when its leader fails.
+    const pauses = 'replicationFactor' in run.settings.nodeSettings ? [0.1] : [1, 1, 8];
+    const writePauseMs = oneOf(run.random, pauses) * electionMs;
     return {
       stateMachine() {
         const machine = keyValueMachine();
