@@ -30,7 +30,14 @@ import { HttpConnections } from './connections.ts';
 import { shareWithOrigins } from './cors.ts';
 import { FetchHandler } from './fetch-handler.ts';
 import type { Attached, RouteGroup, ServerStart } from './group.ts';
-import { challengeOf, checkHttpListen, HttpGuard, type OptionNames } from './guard.ts';
+import {
+  challengeOf,
+  checkHttpListen,
+  HttpGuard,
+  isGuarded,
+  type OptionNames,
+  unguardedHandlerError,
+} from './guard.ts';
 import { answerInvalidRequest } from './invalid-requests.ts';
 import { defaultHttpLimits, type HttpLimits } from './limits.ts';
 import { MountedAnswers } from './mounted-answers.ts';
@@ -195,7 +202,7 @@ async function openApi<Given>(
   });
   const fetchHandler = new FetchHandler({
     sharing,
-    isGuarded: options.tokens !== undefined || options.tls?.mode === 'mtls' || !!options.insecure,
+    isGuarded: isGuarded(options),
     stalledMs: limits.stalledAnswerMs,
     clock,
     handle: (request) => routes.handleCarried(request),
@@ -238,7 +245,9 @@ async function openApi<Given>(
     endpoint,
     url: listen && `${tls ? 'https' : 'http'}://${endpoint.replace(/^0\.0\.0\.0:/, '127.0.0.1:')}`,
     attach: (attached) => mounts.attach(attached),
-    handle(request, response, isDirect) {
+    async handle(request, response, isDirect) {
+      if (!isGuarded(options))
+        return routes.refuse(request, response, unguardedHandlerError('http.handler'));
       // Keeps that server from giving our clients' WebSocket upgrades to its other listeners.
       claimUpgrades(request.socket);
       if (!asksForSocket(request)) mountedAnswers.track(request, response);

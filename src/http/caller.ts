@@ -123,6 +123,21 @@ export function signedCaller(claims: Claims, refusal: (problem: string) => Komma
   };
 }
 
+/**
+ * A caller without credentials who may be anywhere. It reaches what services have made public, and
+ * no key of a store or a recipe.
+ * @param refusal makes the error for all else, and logs the refusal
+ */
+export function visitingCaller(refusal: () => KommanderError): Caller {
+  return {
+    ...limitedCaller({ read: [], write: [] }, refusal),
+    checkService() {},
+    reachesService: () => true,
+    // A retry may reach another node directly, and must be recognized there.
+    scopedId: (id) => id,
+  };
+}
+
 function digestOf(parts: readonly unknown[]): string {
   return hash('sha256', JSON.stringify(parts), 'base64url');
 }

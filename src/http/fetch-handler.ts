@@ -15,6 +15,7 @@ import {
 } from '../net/index.ts';
 import type { Clock } from '../ports/clock.ts';
 import { type Responding, type Sharing, shareWithOrigins } from './cors.ts';
+import { unguardedHandlerError } from './guard.ts';
 import { ResponseStreams } from './response-streams.ts';
 
 interface FetchHandlerOptions {
@@ -84,12 +85,7 @@ export class FetchHandler {
       const problem = 'the server has read the body before Kommander got it: read a clone instead';
       return invalidArgument('body', problem);
     }
-    if (this.#options.isGuarded) return undefined;
-    // That the port itself listens on loopback says nothing of the application's server.
-    return new KommanderError(
-      'other hosts may reach http.fetch, and could read and write everything without authentication: give http.tokens, or http.insecure if the network is trusted; nothing was done',
-      { code: 'PERMISSION_DENIED', details: { reason: 'no-token' } },
-    );
+    return this.#options.isGuarded ? undefined : unguardedHandlerError('http.fetch');
   }
 
   async #handle(exchange: FetchRequest, head: RequestHead): Promise<void> {

@@ -13,12 +13,14 @@ export {
   jsonAnswer,
   type WholeAnswer,
 } from './http/answers.ts';
+export { localNames } from './http/local-names.ts';
 export {
   falsePrecondition,
   type Preconditions,
   parsePreconditions,
   type Representation,
 } from './http/preconditions.ts';
+export { proxyHeadersIn, signOfProxy } from './http/proxies.ts';
 export {
   bodyTooLarge,
   checkJsonFits,

@@ -14,6 +14,7 @@ import { assert } from '../../base/assert.ts';
 import { invalidArgument, KommanderError } from '../../base/errors.ts';
 import { offerHeader, type SocketMode, socketPath } from '../../client/protocol/socket.ts';
 import { streamPath } from '../../client/protocol/streams.ts';
+import { proxyHeadersIn } from '../../net/index.ts';
 import type { Timer } from '../../ports/clock.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import type { HttpConnections } from '../connections.ts';
@@ -30,7 +31,7 @@ const streamPaths: readonly string[] = [streamPath, '/v1/watch'];
 
 /**
  * The headers of an upgrade that hold for all requests on its socket: those by which the guard
- * recognizes a page, and a token that a proxy or middleware has added.
+ * recognizes a page, and a token that a proxy or middleware has added. Those of proxies hold too.
  */
 const inheritedHeaders = [
   'host',
@@ -191,7 +192,7 @@ function isStreamRequest({ url = '' }: IncomingMessage): boolean {
 
 /** Whether a request has come through a proxy, or has a cookie that one may have checked. */
 function mayHavePassedProxy(headers: IncomingHttpHeaders): boolean {
-  if ((headers['x-forwarded-for'] ?? headers.forwarded ?? headers.via) !== undefined) return true;
+  if (proxyHeadersIn(headers).length > 0) return true;
   const { cookie, origin, host } = headers;
   // A page of another origin sends its cookies with an upgrade, but not with its calls, so those
   // cookies cannot be what admits its calls.
@@ -200,7 +201,7 @@ function mayHavePassedProxy(headers: IncomingHttpHeaders): boolean {
 
 function inheritedHeadersOf({ headers }: IncomingMessage): IncomingHttpHeaders {
   return Object.fromEntries(
-    inheritedHeaders.flatMap((name) =>
+    [...inheritedHeaders, ...proxyHeadersIn(headers)].flatMap((name) =>
       headers[name] === undefined ? [] : [[name, headers[name]]],
     ),
   );

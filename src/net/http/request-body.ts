@@ -21,8 +21,13 @@ export type HttpResponse = ServerResponse | Http2ServerResponse;
 
 /** All that guards and routes see of a request, regardless of how it arrived. */
 export interface RequestHead extends Pick<HttpRequest, 'method' | 'url' | 'headers'> {
+  /** Absent for a request that a WebSocket or a standard `Request` has carried. */
+  readonly httpVersion?: string;
   /** The connection, if there is one. */
-  readonly socket: { readonly remoteAddress?: string | undefined };
+  readonly socket: {
+    readonly remoteAddress?: string | undefined;
+    readonly localPort?: number | undefined;
+  };
 }
 
 /** Bytes of bodies that a server holds in memory. */

@@ -4,12 +4,12 @@
 
 import { KommanderError } from '../../base/errors.ts';
 import { messageOf } from '../../base/thrown.ts';
-import type { HttpRequest, RequestHead } from '../../net/index.ts';
+import { type HttpRequest, localNames, type RequestHead, signOfProxy } from '../../net/index.ts';
 import type { CallCredentials, ClientCall } from '../../ports/authenticate.ts';
 import type { NodeCalls } from '../../ports/calls.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
-import { tlsSocketOf } from '../security/security.ts';
+import { mayBeReached, tlsSocketOf } from '../security/security.ts';
 import type { NetworkNode } from '../shared/network-node.ts';
 
 /**
@@ -60,6 +60,8 @@ export function callerGate(node: GateNode): Admit {
   }
   const allCalls = permittedCalls(calls);
   const decide = hookRunner(node);
+  const trustsLoopback = authenticate === undefined && !mayBeReached(node.settings.security);
+  const isLocalName = localNames(node.context.clock);
   return async (request, body) => {
     const { method = '', url: path = '', headers } = request;
     // A client that had the shared secret could impersonate a node. So if there is a hook, clients
@@ -74,6 +76,8 @@ export function callerGate(node: GateNode): Admit {
         details: { reason: 'foreign-page' },
       });
     }
+    const sign = trustsLoopback ? signOfProxy(request, isLocalName) : undefined;
+    if (sign !== undefined) throw proxiedError(sign);
     const problem = signatures?.check({ method, path, headers, body });
     if (problem !== undefined) throw problem;
     if (authenticate === undefined) return allCalls;
@@ -165,6 +169,14 @@ function credentialsOf({ headers, socket }: RequestHead, isSigned: boolean): Cal
     certificate: tlsSocketOf(socket as HttpRequest['socket'])?.getPeerX509Certificate()?.raw,
     isSigned,
   };
+}
+
+/** No call of this port is public: it reaches every query, and changes the members. */
+function proxiedError(sign: string): KommanderError {
+  return new KommanderError(
+    `the call has come through a proxy (${sign}), and this port authenticates nobody: give the nodes a secret, or the security mode insecure (--insecure) if the proxy authenticates its callers; nothing was done`,
+    { code: 'PERMISSION_DENIED', details: { reason: 'proxied' } },
+  );
 }
 
 function refusal(code: RefusalCode, reason: keyof typeof refusalTexts): KommanderError {

@@ -245,13 +245,19 @@ async function answerStream(state: CallsState, call: PendingRequest): Promise<vo
 /**
  * The request in the form of the RPC library. The library builds a URL with the host that the
  * client names, which may be invalid: Node's own HTTP/2 leaves out the brackets of an IPv6 address.
- * No call needs the host, so it is replaced.
+ * No call needs the host, so the library gets another. The gate for callers still sees the real
+ * one.
  */
 function universalRequestOf({ request, response }: PendingRequest): UniversalServerRequest {
   const host = 'kommander';
+  const { headers } = request;
+  const named = headers.host;
   if ('authority' in request) Object.defineProperty(request, 'authority', { value: host });
-  else request.headers.host = host;
-  return universalRequestFromNodeRequest(request, response, undefined, undefined);
+  else headers.host = host;
+  const universal = universalRequestFromNodeRequest(request, response, undefined, undefined);
+  if (named === undefined) delete headers.host;
+  else headers.host = named;
+  return universal;
 }
 
 async function* admittedBody(

@@ -361,22 +361,26 @@ rule('a caller that disconnects during a call does no harm', async (node) => {
   }
 });
 
-rule('the :authority that a client sends does not matter', async (node) => {
-  const session = connectHttp2(`http://${node.endpoint}`);
-  for (const authority of ['::1:8101', '[', 'example.org:99999']) {
-    const request = session.request({
-      ':method': 'POST',
-      ':path': '/kommander.v1.Raft/Status',
-      ':authority': authority,
-      'content-type': 'application/json',
-    });
-    request.end('{}');
-    const [headers] = (await once(request, 'response')) as [IncomingHttpHeaders];
-    assert.equal(headers[':status'], 200, authority);
-    request.resume();
-  }
-  session.destroy();
-});
+rule(
+  'an :authority that no URL can have is served if it is of this host, and else refused',
+  async (node) => {
+    const session = connectHttp2(`http://${node.endpoint}`);
+    const statuses = { '::1:8101': 200, '[': 403, 'example.org:99999': 403 };
+    for (const [authority, status] of Object.entries(statuses)) {
+      const request = session.request({
+        ':method': 'POST',
+        ':path': '/kommander.v1.Raft/Status',
+        ':authority': authority,
+        'content-type': 'application/json',
+      });
+      request.end('{}');
+      const [headers] = (await once(request, 'response')) as [IncomingHttpHeaders];
+      assert.equal(headers[':status'], status, authority);
+      request.resume();
+    }
+    session.destroy();
+  },
+);
 
 rule('our client sends frames to a server made with grpc-js', async (node) => {
   const server = new grpc.Server({ 'grpc.max_receive_message_length': -1 });

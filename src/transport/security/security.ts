@@ -106,7 +106,7 @@ export function checkListen(listen: Endpoint, options: SecurityOptions | undefin
 }
 
 /** Callers authenticate, or the options explicitly allow that they do not. */
-function mayBeReached(options: SecurityOptions | undefined): boolean {
+export function mayBeReached(options: SecurityOptions | undefined): boolean {
   if (options === undefined) return false;
   return options.mode !== 'tls' || options.insecure === true;
 }

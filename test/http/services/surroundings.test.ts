@@ -31,7 +31,7 @@ const echo = defineMachine({
 type Echo = typeof echo;
 
 const origin = 'https://shop.example';
-const http = { listen: '127.0.0.1:0', path: '/kommander', origins: [origin] };
+const http = { listen: '127.0.0.1:0', path: '/kommander', origins: [origin], insecure: true };
 let ports: Ports;
 let withRecipes: Ports;
 before(async () => {

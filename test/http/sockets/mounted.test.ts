@@ -236,7 +236,7 @@ test('a node that closes tells its streams, and closes its sockets in a server t
 });
 
 test('the sockets in the server of an application are bounded', async (t) => {
-  const { api } = await openStore(t, { limits: { connectionsMax: 1 } });
+  const { api } = await openStore(t, { limits: { connectionsMax: 1 }, insecure: true });
   const url = await listening(t, serverOf(api.handle));
   await rawSocket(t, url);
   await assert.rejects(rawSocket(t, url), /429/);

@@ -31,13 +31,17 @@ test('a body above 1 MiB is 413 while it is being read, with and without a state
 test('a connection stays usable after a 413, and is cut when the unwanted body does not end', async (t) => {
   const { api } = await openFixture(t, { bodyBytesDiscardedMax: 4_194_304 });
   const client = await rawClient(t, api.endpoint);
-  client.socket.write('PUT /v1/kv/k HTTP/1.1\r\nhost: x\r\ncontent-length: 2000000\r\n\r\n');
+  client.socket.write(
+    'PUT /v1/kv/k HTTP/1.1\r\nhost: localhost\r\ncontent-length: 2000000\r\n\r\n',
+  );
   await client.reads('HTTP/1.1 413 ');
   client.socket.write(Buffer.alloc(2_000_000));
-  client.socket.write('GET /healthz HTTP/1.1\r\nhost: x\r\n\r\n');
+  client.socket.write('GET /healthz HTTP/1.1\r\nhost: localhost\r\n\r\n');
   await client.reads('HTTP/1.1 200 ');
 
-  client.socket.write('PUT /v1/kv/k HTTP/1.1\r\nhost: x\r\ncontent-length: 9000000\r\n\r\n');
+  client.socket.write(
+    'PUT /v1/kv/k HTTP/1.1\r\nhost: localhost\r\ncontent-length: 9000000\r\n\r\n',
+  );
   await client.reads('HTTP/1.1 413 ');
   client.socket.write(Buffer.alloc(9_000_000));
   await client.closed;
@@ -46,7 +50,7 @@ test('a connection stays usable after a 413, and is cut when the unwanted body d
 test('a client that asks first is told 413 before it sends a body that is too large', async (t) => {
   const { api } = await openFixture(t);
   const client = await rawClient(t, api.endpoint);
-  const head = 'PUT /v1/kv/k HTTP/1.1\r\nhost: x\r\nexpect: 100-continue\r\n';
+  const head = 'PUT /v1/kv/k HTTP/1.1\r\nhost: localhost\r\nexpect: 100-continue\r\n';
   client.socket.write(`${head}content-length: 5\r\n\r\n`);
   await client.reads('HTTP/1.1 100 Continue');
   client.socket.write('hello');
@@ -60,7 +64,7 @@ test('a client that asks first is told 413 before it sends a body that is too la
 test('a client that asks first may send as much as its route takes', async (t) => {
   const { api } = await openFixture(t);
   const head = (path: string, bytes: number): string =>
-    `POST ${path} HTTP/1.1\r\nhost: x\r\nexpect: 100-continue\r\ncontent-length: ${bytes}\r\n\r\n`;
+    `POST ${path} HTTP/1.1\r\nhost: localhost\r\nexpect: 100-continue\r\ncontent-length: ${bytes}\r\n\r\n`;
   for (const [path, body, status, bytesMax] of [
     ['/v1/import', '{"key":"k","value":"v"}', 200, 8_388_608],
     ['/v1/transaction', '{"unknown":1}', 400, 4_194_304],
@@ -82,8 +86,8 @@ test('bytes that are no HTTP, too many headers and headers that never end get a 
   const cases: [string, string][] = [
     ['rubbish\r\n\r\n', 'HTTP/1.1 400 '],
     [`GET / HTTP/1.1\r\nx: ${'y'.repeat(20_000)}\r\n\r\n`, 'HTTP/1.1 431 '],
-    ['GET /healthz HTTP/1.1\r\nhost: x\r\n', 'HTTP/1.1 408 '],
-    ['GET /v1/kv/\xe9 HTTP/1.1\r\nhost: x\r\nconnection: close\r\n\r\n', 'HTTP/1.1 400 '],
+    ['GET /healthz HTTP/1.1\r\nhost: localhost\r\n', 'HTTP/1.1 408 '],
+    ['GET /v1/kv/\xe9 HTTP/1.1\r\nhost: localhost\r\nconnection: close\r\n\r\n', 'HTTP/1.1 400 '],
   ];
   for (const [bytes, status] of cases) {
     const client = await rawClient(t, api.endpoint);
@@ -131,7 +135,7 @@ test('bodies beyond what the server may hold are 429, and count no more once the
 test('a body that does not come in time is 408, and was no write', async (t) => {
   const { api, service } = await openFixture(t, { headersTimeoutMs: 100, requestTimeoutMs: 200 });
   const client = await rawClient(t, api.endpoint);
-  client.socket.write('PUT /v1/kv/k HTTP/1.1\r\nhost: x\r\ncontent-length: 10\r\n\r\nhalf');
+  client.socket.write('PUT /v1/kv/k HTTP/1.1\r\nhost: localhost\r\ncontent-length: 10\r\n\r\nhalf');
   await client.reads('HTTP/1.1 408 ');
   await client.closed;
   assert.equal(service.calls.length, 0);
@@ -144,12 +148,12 @@ test('connections beyond the bound are closed, and idle ones make room', async (
   const beyond = await rawClient(t, api.endpoint);
   await beyond.closed;
   for (const client of [kept, idle]) {
-    client.socket.write('GET /healthz HTTP/1.1\r\nhost: x\r\n\r\n');
+    client.socket.write('GET /healthz HTTP/1.1\r\nhost: localhost\r\n\r\n');
     await client.reads('HTTP/1.1 200 ');
   }
   await idle.closed;
   const next = await rawClient(t, api.endpoint);
-  next.socket.write('GET /healthz HTTP/1.1\r\nhost: x\r\n\r\n');
+  next.socket.write('GET /healthz HTTP/1.1\r\nhost: localhost\r\n\r\n');
   await next.reads('HTTP/1.1 200 ');
 });
 
@@ -162,7 +166,7 @@ test('bytes that are no HTTP behind a write are not taken for its answer', async
     received += text;
   });
   // The stated length counts characters, and the body has more bytes.
-  client.socket.write('PUT /v1/kv/k HTTP/1.1\r\nhost: x\r\ncontent-length: 2\r\n\r\nöö');
+  client.socket.write('PUT /v1/kv/k HTTP/1.1\r\nhost: localhost\r\ncontent-length: 2\r\n\r\nöö');
   await until(() => service.calls.length === 1);
   client.socket.write('\r\n\r\n');
   await client.closed;
@@ -184,7 +188,7 @@ test('a client that takes no answer, or never hangs up, does not hold its connec
   };
   await until(isFree);
   const [host = '', port = ''] = api.endpoint.split(':');
-  const bytes = ['GET /v1/kv/k HTTP/1.1\r\nhost: x\r\n\r\n'.repeat(20), 'rubbish\r\n\r\n'];
+  const bytes = ['GET /v1/kv/k HTTP/1.1\r\nhost: localhost\r\n\r\n'.repeat(20), 'rubbish\r\n\r\n'];
   for (const [at, text] of bytes.entries()) {
     const socket = connect({ host, port: Number(port), allowHalfOpen: true });
     socket.on('error', () => {});
@@ -211,7 +215,7 @@ test('a client that goes away in the middle of its body leaves nothing behind', 
   const { api, url, service } = await openFixture(t, { bodyBytesHeldMax: 2_000 });
   for (let round = 0; round < 3; round++) {
     const client = await rawClient(t, api.endpoint);
-    client.socket.write('PUT /v1/kv/k HTTP/1.1\r\nhost: x\r\ncontent-length: 1800\r\n\r\n');
+    client.socket.write('PUT /v1/kv/k HTTP/1.1\r\nhost: localhost\r\ncontent-length: 1800\r\n\r\n');
     client.socket.write(Buffer.alloc(1_500));
     await fetch(`${url}/healthz`);
     client.socket.destroy();
@@ -237,7 +241,7 @@ test('closing answers what is under way, refuses what comes on open connections,
   const release = service.hold();
   const held = put(`${url}/v1/kv/k`, 'v');
   await until(() => service.calls.length === 1);
-  idle.socket.write('PUT /v1/kv/a HTTP/1.1\r\nhost: x\r\ncontent-length: 3\r\n\r\n1');
+  idle.socket.write('PUT /v1/kv/a HTTP/1.1\r\nhost: localhost\r\ncontent-length: 3\r\n\r\n1');
   await fetch(`${url}/healthz`);
   const drained = api.drain(60_000);
   idle.socket.write('23');
@@ -257,7 +261,7 @@ test('a request that comes while the server closes is 503, and nothing was writt
   busy.socket.write('GET /healthz HTTP/1.1\r\n');
   await fetch(`${url}/healthz`);
   const drained = api.drain(60_000);
-  busy.socket.write('host: x\r\n\r\n');
+  busy.socket.write('host: localhost\r\n\r\n');
   const answer = await busy.reads('HTTP/1.1 503 ');
   await busy.closed;
   assert.match(answer, /"code":"SERVER_CLOSING".*"mayHaveCommitted":false/);

@@ -148,12 +148,12 @@ test('at the bound of connections, the longest idle one makes room, and none tha
   const release = service.hold();
   const healthy = async (): Promise<RawClient> => {
     const client = await rawClient(t, api.endpoint);
-    client.socket.write('GET /healthz HTTP/1.1\r\nhost: x\r\n\r\n');
+    client.socket.write('GET /healthz HTTP/1.1\r\nhost: localhost\r\n\r\n');
     await client.reads('HTTP/1.1 200 ');
     return client;
   };
   const busy = await healthy();
-  busy.socket.write('DELETE /v1/kv/k HTTP/1.1\r\nhost: x\r\n\r\n');
+  busy.socket.write('DELETE /v1/kv/k HTTP/1.1\r\nhost: localhost\r\n\r\n');
   await until(() => service.calls.length === 1);
   const [older, newer] = [await healthy(), await healthy()];
   await healthy();
@@ -175,7 +175,7 @@ test('a refusal reaches a client that goes on sending, also if the connection is
     const socket = connect({ host, port: Number(port), allowHalfOpen: true });
     t.after(() => socket.destroy());
     const closed = once(socket, 'close');
-    socket.write(`${head}\r\nhost: x\r\ncontent-length: ${bytes}\r\n\r\n`);
+    socket.write(`${head}\r\nhost: localhost\r\ncontent-length: ${bytes}\r\n\r\n`);
     assert.equal(String(await once(socket, 'data')).slice(9, 12), status);
     for (let piece = 0; piece < 4; piece++) {
       await new Promise((resolve) => socket.write(Buffer.alloc(bytes / 4), resolve));

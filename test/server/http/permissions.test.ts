@@ -56,24 +56,27 @@ test('a page of another site changes nothing on a server without tokens', async 
 test('a named origin writes keys, but does not operate the cluster', async (t) => {
   const { endpoint } = await open(t, { origins: [origin] });
   const headers = { origin, 'sec-fetch-site': 'cross-site' };
-  assert.equal(await ask(endpoint, 'PUT /v1/kv/k', { ...headers, host: 'api.example' }), 200);
+  assert.equal(await ask(endpoint, 'PUT /v1/kv/k', headers), 200);
+  assert.equal(await ask(endpoint, 'PUT /v1/kv/k', { ...headers, host: 'api.example' }), 'proxied');
   assert.equal(await ask(endpoint, transfer, headers), 'foreign-page');
 });
 
-test('a browser reaches an open loopback server only by a known name, a program by any', async (t) => {
+test('an open loopback server is operated only by a name of this host', async (t) => {
   const { endpoint } = await open(t, { origins: ['https://proxy.example'] });
   const host = 'localhost.rebound.example:7101';
   const browser = { 'accept-language': 'en' };
   assert.equal(await ask(endpoint, transfer, { host, origin: `http://${host}` }), 'foreign-host');
   for (const headers of [browser, { 'sec-fetch-site': 'same-origin', 'sec-fetch-mode': 'cors' }])
     assert.equal(await ask(endpoint, 'GET /v1/kv', { host, ...headers }), 'foreign-host');
-  for (const host of ['localhost:1', 'a.localhost', '[::1]:7101', '192.0.2.1', 'proxy.example'])
+  for (const host of ['localhost:1', 'a.localhost', '[::1]:7101'])
     assert.equal(await ask(endpoint, transfer, { host, ...browser }), 200, host);
-  const own = { host: `${hostname()}:7101`, ...browser };
+  for (const host of ['192.0.2.1', 'proxy.example'])
+    assert.equal(await ask(endpoint, transfer, { host, ...browser }), 'proxied', host);
+  const own = { host: endpoint.replace('127.0.0.1', hostname()), ...browser };
   assert.equal(await ask(endpoint, transfer, own), 200);
   assert.equal(await ask(endpoint, transfer, { ...own, origin }), 'foreign-page');
   for (const program of [{}, { 'accept-language': '*', 'sec-fetch-mode': 'cors' }])
-    assert.equal(await ask(endpoint, transfer, { host, ...program }), 200);
+    assert.equal(await ask(endpoint, transfer, { host, ...program }), 'proxied');
 });
 
 test("no page calls the node's own port", async (t) => {

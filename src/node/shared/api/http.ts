@@ -12,7 +12,8 @@ export interface HttpOptions {
   /**
    * The [tokens](docs/operate/security.md) that callers need: a list, in which limits may follow a
    * token after a space, or a file with one in each line, which is read again when it changes. A
-   * port that other hosts can reach needs `tokens`, `mtls` or `insecure`.
+   * port that other hosts can reach needs `tokens`, `mtls` or `insecure`. Without them, a request
+   * that has come through a proxy gets only the public calls of services.
    */
   readonly tokens?: readonly string[] | { readonly file: string } | undefined;
   /** Encrypts the port. With the mode `mtls`, callers need a certificate. */
@@ -29,7 +30,7 @@ export interface HttpOptions {
    * `tokens`.
    */
   readonly webSocket?: 'calls' | 'streams' | undefined;
-  /** Lets other hosts use the port without authentication. */
+  /** Gives other hosts full access without authentication, also through a proxy. */
   readonly insecure?: boolean | undefined;
 }
 
@@ -38,8 +39,8 @@ export interface NodeHttp {
   readonly url: string | undefined;
   /**
    * Answers a request that your own server has taken, and whose body it has not read: an
-   * `IncomingMessage` and a `ServerResponse` of `node:http`. Resolves when the answer is sent, and
-   * never rejects.
+   * `IncomingMessage` and a `ServerResponse` of `node:http`. It needs `tokens` or `insecure`,
+   * resolves when the answer is sent, and never rejects.
    */
   readonly handler: (
     request: { readonly httpVersion: string },

@@ -5,8 +5,8 @@ import { writeFileSync } from 'node:fs';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
-import { temporaryDirectory } from '../../test/support/temporary-directory.ts';
-import { virtualClock } from '../testing/virtual-clock.ts';
+import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
+import { virtualClock } from '../../testing/virtual-clock.ts';
 import { hostsBytesMax, localNames, publicNamesMax } from './local-names.ts';
 
 /**

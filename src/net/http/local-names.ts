@@ -1,12 +1,12 @@
-// The host names by which a browser may call a loopback server without tokens: the host's own,
+// The host names by which a caller may reach a loopback port without tokens: the host's own,
 // and those that its hosts file gives to loopback. No stranger's name server decides where these
 // lead, so none can give a page the origin of the API (DNS rebinding).
 
 import { closeSync, openSync, readSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { hostname } from 'node:os';
-import { isLoopbackHost } from '../base/endpoint.ts';
-import type { Clock } from '../ports/clock.ts';
+import { isLoopbackHost } from '../../base/endpoint.ts';
+import type { Clock } from '../../ports/clock.ts';
 
 /** Milliseconds after which the names are read again, when a request needs them. */
 const freshMs = 1_000;
