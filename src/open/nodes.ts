@@ -15,6 +15,7 @@ import {
 } from '../base/option-table.ts';
 import type { NodeOptions } from '../node/shared/api/options.ts';
 import { checkMembers, nodeOptionTable } from '../node/shared/options.ts';
+import { ownNodeOptions } from '../node/shared/own-options.ts';
 import type { NodeId } from '../ports/node-id.ts';
 import { threadProgram } from '../ports/thread-program.ts';
 import type { NodeCount, Position } from '../supervisor/index.ts';
@@ -138,9 +139,10 @@ function checked(options: StartNodesOptions, countMax: number): StartNodesOption
     nodeId: { ...aName, isRequired: true },
     data: { ...aPath('the path of the directory of all nodes'), isRequired: true },
   };
-  const { module, nodes, nodeId, data, ...others } = { ...options };
+  const own = ownNodeOptions(options, Object.keys(required));
+  const { module, nodes, nodeId, data, ...others } = own;
   settingsOf(required, { module, nodes, nodeId, data });
   const names = [...sharedNames, 'logger'] as const;
   checkGiven(Object.fromEntries(names.map((name) => [name, nodeOptionTable[name]])), others);
-  return options;
+  return own;
 }

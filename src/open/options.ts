@@ -6,6 +6,7 @@ import { aFunction, aPath, type OptionTable } from '../base/option-table.ts';
 import { isObject } from '../base/plain-object.ts';
 import type { HttpOptions } from '../node/shared/api/http.ts';
 import type { NodeOptions } from '../node/shared/api/options.ts';
+import { ownNodeOptions } from '../node/shared/own-options.ts';
 import type { Authenticate } from '../ports/authenticate.ts';
 import type { SecurityOptions } from '../transport/security/security-options.ts';
 
@@ -77,3 +78,8 @@ export const directoryOptionTable: OptionTable<DirectoryOptions> = {
   security: { expected: 'an object with a mode', accepts: isObject, isSecret: true },
   authenticate: aFunction,
 };
+
+/** A plain copy of the options of `openNode`, with those that are inherited. */
+export function ownStartOptions<Options extends object>(given: Options): Options {
+  return ownNodeOptions(given, Object.keys({ ...directoryOptionTable, ...servingOptionTable }));
+}

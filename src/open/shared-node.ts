@@ -10,7 +10,7 @@ import type { NodeHttp } from '../node/shared/api/http.ts';
 import type { KommanderNode } from '../node/shared/api/node.ts';
 import type { ServiceMethods } from '../node/shared/api/service.ts';
 import { type NodeSlot, slotFor } from './node-slots.ts';
-import { directoryOptionTable, type StartOptions } from './options.ts';
+import { directoryOptionTable, ownStartOptions, type StartOptions } from './options.ts';
 
 /**
  * The result of `sharedNode`. Its service handles and HTTP handlers stay valid across hot reloads.
@@ -42,13 +42,14 @@ export function sharedNode(
   options: StartOptions,
   onOpen?: (node: KommanderNode) => void,
 ): SharedNode {
-  settingsOf(directoryOptionTable, { data: options?.data });
-  const data = resolve(options.data);
+  const own = ownStartOptions(options);
+  settingsOf(directoryOptionTable, { data: own.data });
+  const data = resolve(own.data);
   if (onOpen !== undefined && typeof onOpen !== 'function')
     throw invalidArgument('onOpen', 'give a function that takes the node');
-  for (const [name, machine] of Object.entries(options.machines ?? {}))
+  for (const [name, machine] of Object.entries(own.machines ?? {}))
     Reflect.set(Object(machine), sharedMachineKey, `${name} in ${data}`);
-  const slot = slotFor({ options: { ...options, data }, onOpen });
+  const slot = slotFor({ options: { ...own, data }, onOpen });
   return {
     service: (machine) => handleOf(slot, machine) as never,
     http: {

@@ -3,6 +3,7 @@
 // before its node, and that node may have no logger.
 
 import { misspeltName } from '../base/misspelling.ts';
+import { ownOptions } from '../base/own-options.ts';
 
 /**
  * Gives one warning for each option that has a value and is not among `names`.
@@ -13,7 +14,7 @@ import { misspeltName } from '../base/misspelling.ts';
 export function knownOptions(factory: string, options: unknown, names: readonly string[]): object {
   // A factory without options may be a callback, which gets a node's id or an index.
   if (typeof options !== 'object' || options === null) return {};
-  const entries = Object.entries(options);
+  const entries = Object.entries(ownOptions(options, names));
   for (const [name, value] of entries) {
     if (value === undefined || names.includes(name)) continue;
     const known =

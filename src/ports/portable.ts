@@ -1,6 +1,7 @@
 // Lets another thread make an adapter again: objects with methods cannot be sent to a thread.
 
 import { sharedValue } from '../base/copies.ts';
+import { ownOptions } from '../base/own-options.ts';
 
 /** The call that makes an adapter: `(await import(module))[factory](options)`. */
 export interface Blueprint {
@@ -20,7 +21,7 @@ const blueprints = sharedValue('blueprints', new WeakMap<object, Blueprint>());
 
 /** Makes a log store or transport usable with the option `worker`. @returns `adapter` */
 export function portable<Adapter extends object>(adapter: Adapter, blueprint: Blueprint): Adapter {
-  blueprints.set(adapter, { ...blueprint, options: { ...blueprint.options } });
+  blueprints.set(adapter, { ...blueprint, options: { ...ownOptions(blueprint.options) } });
   return adapter;
 }
 

@@ -2,6 +2,7 @@
 
 import { invalidOption, type KommanderError } from '../base/errors.ts';
 import { aFlag, aName, type OptionTable, settingsOf, type TestRule } from '../base/option-table.ts';
+import { ownOptions } from '../base/own-options.ts';
 import { isObject } from '../base/plain-object.ts';
 import { type Operation, schemasByName } from './commands/operations.ts';
 import { aSynchronousFunction as aFunction, isSynchronous } from './commands/synchronous.ts';
@@ -62,6 +63,13 @@ const definitionTable: OptionTable<AnyDefinition> = {
   resultCodec: aCodec,
   _code: { expected: 'an object', accepts: isObject },
 };
+
+/**
+ * The definition with the fields that it inherits, such as `authorize`, so that copies keep them.
+ */
+export function ownDefinition(given: object): object {
+  return ownOptions(given, Object.keys(definitionTable));
+}
 
 /** @throws INVALID_OPTION */
 export function checkDefinition(given: object): asserts given is AnyDefinition {

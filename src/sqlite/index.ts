@@ -1,6 +1,7 @@
 // `kommander/sqlite`: keeps the state of a service in SQLite instead of in memory.
 
 import { type OptionTable, settingsOf } from '../base/option-table.ts';
+import { ownOptions } from '../base/own-options.ts';
 import { isObject } from '../base/plain-object.ts';
 import { storageKey } from '../services/service/store.ts';
 import type { Database, SqliteOptions, SqlParameters } from './api.ts';
@@ -43,7 +44,7 @@ const optionTable: OptionTable<SqliteOptions> = {
 export function sqlite(options: SqliteOptions): () => Database {
   // By `_isHistory`, a frozen version says that its schema is a series of migrations.
   const { _isHistory, ...given }: SqliteOptions & { readonly _isHistory?: boolean } = {
-    ...options,
+    ...ownOptions(options, Object.keys(optionTable)),
   };
   const checked = settingsOf(optionTable, given, { owner: 'sqlite()' });
   const canSplit = checked.keys !== undefined;

@@ -17,6 +17,11 @@ export type { NetworkTransportOptions } from './shared/transport-options.ts';
  * @throws INVALID_OPTION an option is unknown or out of range
  */
 export function grpcTransport(options: NetworkTransportOptions = {}): NetworkTransport {
-  const transport = networkTransport(checkedOptions(options), { connector: () => connectGrpc });
-  return portable(transport, { module: import.meta.url, factory: 'grpcTransport', options });
+  const settings = checkedOptions(options);
+  const transport = networkTransport(settings, { connector: () => connectGrpc });
+  return portable(transport, {
+    module: import.meta.url,
+    factory: 'grpcTransport',
+    options: settings,
+  });
 }

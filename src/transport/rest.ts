@@ -17,6 +17,11 @@ export type { NetworkTransportOptions } from './shared/transport-options.ts';
  * @throws INVALID_OPTION an option is unknown or out of range
  */
 export function restTransport(options: NetworkTransportOptions = {}): NetworkTransport {
-  const transport = networkTransport(checkedOptions(options), { connector: restOrGrpc });
-  return portable(transport, { module: import.meta.url, factory: 'restTransport', options });
+  const settings = checkedOptions(options);
+  const transport = networkTransport(settings, { connector: restOrGrpc });
+  return portable(transport, {
+    module: import.meta.url,
+    factory: 'restTransport',
+    options: settings,
+  });
 }

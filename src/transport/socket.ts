@@ -19,9 +19,14 @@ export type { NetworkTransportOptions } from './shared/transport-options.ts';
  * @throws INVALID_OPTION an option is unknown or out of range
  */
 export function socketTransport(options: NetworkTransportOptions = {}): NetworkTransport {
-  const transport = networkTransport(checkedOptions(options), {
+  const settings = checkedOptions(options);
+  const transport = networkTransport(settings, {
     connector: socketOrGrpc,
     takeSocket,
   });
-  return portable(transport, { module: import.meta.url, factory: 'socketTransport', options });
+  return portable(transport, {
+    module: import.meta.url,
+    factory: 'socketTransport',
+    options: settings,
+  });
 }

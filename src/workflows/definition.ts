@@ -2,6 +2,7 @@
 
 import * as v from 'valibot';
 import type { Duration } from '../base/durations.ts';
+import { ownOptions } from '../base/own-options.ts';
 import type { CallOf, Refusal } from '../index.ts';
 import { aDuration, aFunction, checkOptions, msOf, whole } from './options.ts';
 import { type Start, stepName, workflowName, workflowNames } from './service/inputs.ts';
@@ -199,7 +200,16 @@ export function defineWorkflow<Input = void, Result = void>(
   nameOrOptions: string | WorkflowOptions<Input>,
   body: (flow: Flow, input: Input) => Promise<Result>,
 ): Workflow<Input, Result> {
-  const options = typeof nameOrOptions === 'string' ? { name: nameOrOptions } : nameOrOptions;
+  const options =
+    typeof nameOrOptions === 'string'
+      ? { name: nameOrOptions }
+      : ownOptions(nameOrOptions, [
+          'name',
+          'concurrency',
+          'concurrencyKey',
+          'idLifetime',
+          'removed',
+        ]);
   if (typeof body !== 'function' || options?.name === undefined)
     throw invalid('defineWorkflow takes a name, or options with a name, and then a function');
   checkOptions('a workflow', options, {

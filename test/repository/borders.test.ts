@@ -155,6 +155,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'base/backoff',
     'base/durations',
     'base/lazy-collections',
+    'base/own-options',
     'base/wait-unless',
     'base/wording',
   ],

@@ -7,6 +7,7 @@
 import { invalidOption, UntypedKommanderError } from '../../base/errors.ts';
 import type { Schema } from '../../base/operation-types.ts';
 import { aFlag, settingsOf } from '../../base/option-table.ts';
+import { ownOptions } from '../../base/own-options.ts';
 import { isObject } from '../../base/plain-object.ts';
 import { type Command, command, type Query, query } from '../../services/commands/operations.ts';
 import { reasonOf } from '../../services/commands/thrown.ts';
@@ -70,7 +71,7 @@ export function sqlCalls<IsPublic extends boolean = false>(
 ): SqlCalls<IsPublic> {
   const settings = settingsOf<{ public?: boolean }>(
     { public: aFlag },
-    { ...options },
+    { ...ownOptions(options, ['public']) },
     { owner: 'sqlCalls()' },
   );
   const callOptions = {

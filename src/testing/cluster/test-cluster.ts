@@ -11,6 +11,7 @@ import { openLayers } from '../../node/opening.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
 import { keptBuildsKey } from '../../node/shared/frozen-machines.ts';
+import { ownNodeOptions } from '../../node/shared/own-options.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { PartitionId, Wal } from '../../ports/wal.ts';
 import { type MemoryNetwork, memoryNetwork } from '../../transport/memory.ts';
@@ -61,7 +62,7 @@ interface Cluster {
  * @throws what `openNode` throws
  */
 export async function testCluster(options: TestClusterOptions = {}): Promise<TestCluster> {
-  const { nodes, ...common } = options;
+  const { nodes, ...common } = ownNodeOptions(options, ['nodes']);
   const table = { nodes: { min: 1, max: 26, byDefault: 3 } };
   const { nodes: count } = settingsOf<{ nodes: number }>(table, { nodes });
   const seed = Reflect.get(globalThis, seedKey) as number | undefined;
@@ -186,7 +187,7 @@ async function start(
   const slot = slots.get(nodeId) ?? addSlot(cluster, nodeId);
   if (slot.running !== undefined || slot.change !== undefined)
     throw invalidArgument('nodeId', `"${nodeId}" is not stopped`);
-  const options = { ...slot.options, ...overrides };
+  const options = { ...slot.options, ...ownNodeOptions(overrides) };
   const reserved = reservedOptions.find((name) => name in options);
   if (reserved !== undefined)
     throw invalidOption(reserved, 'is set by the test cluster; leave it out');

@@ -10,6 +10,7 @@ import {
   type OptionTable,
   settingsOf,
 } from '../../base/option-table.ts';
+import { ownOptions } from '../../base/own-options.ts';
 import { shownJson } from '../../base/shown-json.ts';
 import type { TlsFiles } from '../../ports/tls-files.ts';
 import { problemOfSecrets } from './secret-ring.ts';
@@ -67,14 +68,14 @@ export const securityOptionTables: Readonly<
 };
 
 /**
- * Returns a copy of `options` if they are valid.
+ * Returns a plain copy of the options if they are valid.
  *
  * @throws INVALID_OPTION `details.option` names the option: `security.pins`, `security.tls.caFile`,
  *   …
  */
-export function checkedSecurity(options: SecurityOptions): SecurityOptions {
-  if (!isRecord(options))
-    throw invalidOption('security', `is ${shown(options)}; expected an object`);
+export function checkedSecurity(given: SecurityOptions): SecurityOptions {
+  if (!isRecord(given)) throw invalidOption('security', `is ${shown(given)}; expected an object`);
+  const options = ownSecurity(given);
   const prefix = 'security.';
   settingsOf<object>({ mode: modeRow }, { mode: options.mode }, { prefix });
   settingsOf<object>(securityOptionTables[options.mode], options, {
@@ -89,6 +90,23 @@ export function checkedSecurity(options: SecurityOptions): SecurityOptions {
     }
   } else if (options.mode !== 'insecure') checkEither(prefix, options, ['caFile', 'pins']);
   return structuredClone(options);
+}
+
+/**
+ * Includes what is inherited, also in `tls` and `pins`. An option of another mode is refused later.
+ */
+function ownSecurity<Options extends object>(given: Options): Options {
+  const names = Object.values(securityOptionTables).flatMap((table) => Object.keys(table));
+  const options: Options & { readonly tls?: object; readonly pins?: object } = ownOptions(
+    given,
+    names,
+  );
+  const { tls, pins } = options;
+  return {
+    ...options,
+    ...(isRecord(tls) && { tls: ownSecurity(tls as object) }),
+    ...(pins && { pins: ownOptions(pins) }),
+  };
 }
 
 /** Exactly one of two options must be given. */

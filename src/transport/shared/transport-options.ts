@@ -115,5 +115,5 @@ export const transportOptionTable: OptionTable<NetworkSettings> = {
 /** @throws INVALID_OPTION */
 export function checkedOptions(options: NetworkTransportOptions): NetworkSettings {
   const settings = settingsOf(transportOptionTable, options, { owner: 'a transport' });
-  return { ...settings, security: structuredClone(settings.security) };
+  return { ...settings, security: settings.security && checkedSecurity(settings.security) };
 }
