@@ -22,6 +22,12 @@ export function addDevelopmentDefaults(given: Map<string, GivenOption>): void {
     given.set('data', { value: './data', origin: developmentOrigin });
 }
 
+/** Whether the node is a development node that was given no address for other nodes. */
+export function hasUnaskedPort(given: ReadonlyMap<string, GivenOption>): boolean {
+  const hasAddress = given.has('listen') || given.has('advertise');
+  return given.get('members')?.origin === developmentOrigin && !hasAddress;
+}
+
 /**
  * Refuses key-value store options together with FILE. Also refuses `--watch`, except on a
  * development node, which is recognized by having its `members` from `addDevelopmentDefaults`.

@@ -22,7 +22,12 @@ import { parseWrittenObject } from '../input/written-object.ts';
 import { addressProblem } from './addresses.ts';
 import { backupAccessTable } from './backup.ts';
 import { clusterOptionsOf, clusterProblem } from './cluster.ts';
-import { addDevelopmentDefaults, defaultListen, machinesProblem } from './machines.ts';
+import {
+  addDevelopmentDefaults,
+  defaultListen,
+  hasUnaskedPort,
+  machinesProblem,
+} from './machines.ts';
 import { serveOptionTable } from './serve-table.ts';
 import {
   badOptions,
@@ -42,6 +47,8 @@ import { isIdList } from './values.ts';
 export type ServeOptions = OptionsOf<typeof serveOptionTable> & {
   readonly listen: Endpoint;
   readonly advertise: Endpoint;
+  /** Nobody has asked for the port at `listen`. */
+  readonly isPortUnasked?: true;
 };
 
 export interface OptionSources {
@@ -89,6 +96,7 @@ export function readServeOptions(sources: OptionSources): ServeOptions {
   if (sources.needsMembers && options.members === undefined)
     throw badOptions([{ name: 'members', problem: '--members is required' }], help);
   validateCombinations(options, given);
+  if (hasUnaskedPort(given)) return { ...options, isPortUnasked: true };
   if (options.nodes === undefined) return options;
   const position = ownPosition(environment);
   if (position === undefined)

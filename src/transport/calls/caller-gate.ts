@@ -10,6 +10,7 @@ import type { NodeCalls } from '../../ports/calls.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { mayBeReached, tlsSocketOf } from '../security/security.ts';
+import { unaskedCallError } from '../security/unasked-port.ts';
 import type { NetworkNode } from '../shared/network-node.ts';
 
 /**
@@ -78,7 +79,7 @@ export function callerGate(node: GateNode): Admit {
     }
     const sign = trustsLoopback ? signOfProxy(request, isLocalName) : undefined;
     if (sign !== undefined) throw proxiedError(sign);
-    const problem = signatures?.check({ method, path, headers, body });
+    const problem = unaskedCallError(node) ?? signatures?.check({ method, path, headers, body });
     if (problem !== undefined) throw problem;
     if (authenticate === undefined) return allCalls;
     const credentials = credentialsOf(request, signatures !== undefined);

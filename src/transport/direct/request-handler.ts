@@ -15,6 +15,7 @@ import { bodySizeLimit, readWholeBody } from '../rest/streams.ts';
 import { drawProofNonce, missingNonceError, secretNotProvenError } from '../security/challenge.ts';
 import type { Secret } from '../security/secret-ring.ts';
 import { channelBindingOf, tlsSocketOf } from '../security/security.ts';
+import { unaskedPeerError } from '../security/unasked-port.ts';
 import { isProxied, widenFlowControl } from '../shared/network-node.ts';
 import { answerOf } from './pending-requests.ts';
 import {
@@ -80,6 +81,8 @@ export class DirectHandler {
 
   #introduce({ session, stream, headers }: DirectRequestContext): void {
     const { context, security, settings } = this.#gate.node;
+    const closed = unaskedPeerError(this.#gate.node);
+    if (closed !== undefined) throw closed;
     const [id, nowMs] = [requestIdOf(session, headers), context.clock.monotonicMs()];
     if (this.#pending(session, id) !== undefined) throw malformed('a request has one introduction');
     const client = readIntroduction(headers);

@@ -11,6 +11,7 @@ import { type Handshake, handshakeProblem, isPostponed } from '../protocol/hands
 import { secretNotProvenError } from '../security/challenge.ts';
 import type { Secret } from '../security/secret-ring.ts';
 import { tlsSocketOf } from '../security/security.ts';
+import { unaskedPeerError } from '../security/unasked-port.ts';
 import type { Link } from '../shared/link.ts';
 import { type NetworkNode, widenFlowControl } from '../shared/network-node.ts';
 import { type InboundLane, InboundLanes } from './inbound-lanes.ts';
@@ -77,6 +78,7 @@ export class PeerGate {
     const { context, security, settings } = this.node;
     const socket = tlsSocketOf(link.socket);
     const error =
+      unaskedPeerError(this.node) ??
       (socket && security.tls?.peerProblem(socket, handshake.nodeId)) ??
       handshakeProblem(
         context.identity,

@@ -65,6 +65,8 @@ export interface NetworkNode {
   readonly random: Random;
   readonly refusals: RefusalLog;
   readonly security: Security;
+  /** Stays true, because a node that has left calls again to hear that it was removed. */
+  hasHadPeers?: boolean;
 }
 
 /**

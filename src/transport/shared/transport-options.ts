@@ -8,6 +8,7 @@ import {
   settingsOf,
   type WithDefaults,
 } from '../../base/option-table.ts';
+import { ownOptions } from '../../base/own-options.ts';
 import { protocolVersionMax, protocolVersionMin } from '../../base/release.ts';
 import type { Authenticate } from '../../ports/authenticate.ts';
 import { checkedSecurity, type SecurityOptions } from '../security/security-options.ts';
@@ -72,12 +73,20 @@ export interface NetworkTransportOptions {
   readonly seed?: number;
 }
 
-export type NetworkSettings = WithDefaults<NetworkTransportOptions, 'security' | 'authenticate'>;
+type PublicSettings = WithDefaults<NetworkTransportOptions, 'security' | 'authenticate'>;
+
+/** What `openNode` and `kommander serve` tell their transport besides. */
+export interface UnaskedPort {
+  /** The node is a cluster of one by default, and was given no address: see `unasked-port.ts`. */
+  readonly _isUnasked?: boolean | undefined;
+}
+
+export type NetworkSettings = PublicSettings & UnaskedPort;
 
 const kib = 1_024;
 const mib = 1_048_576;
 
-export const transportOptionTable: OptionTable<NetworkSettings> = {
+export const transportOptionTable: OptionTable<PublicSettings> = {
   security: {
     expected: 'an object with a mode and its options',
     accepts: (security) => checkedSecurity(security as SecurityOptions) !== undefined,
@@ -113,7 +122,12 @@ export const transportOptionTable: OptionTable<NetworkSettings> = {
 };
 
 /** @throws INVALID_OPTION */
-export function checkedOptions(options: NetworkTransportOptions): NetworkSettings {
+export function checkedOptions(given: NetworkTransportOptions & UnaskedPort): NetworkSettings {
+  const { _isUnasked, ...options } = ownOptions(given, Object.keys(transportOptionTable));
   const settings = settingsOf(transportOptionTable, options, { owner: 'a transport' });
-  return { ...settings, security: settings.security && checkedSecurity(settings.security) };
+  return {
+    ...settings,
+    security: settings.security && checkedSecurity(settings.security),
+    ...(_isUnasked && { _isUnasked }),
+  };
 }
