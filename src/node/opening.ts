@@ -21,6 +21,7 @@ import { restoreMachines } from './replays.ts';
 import type { CoreTrace } from './replica/index.ts';
 import {
   checkBuilds,
+  closeStateDirectory,
   closeStores,
   measureMemory,
   noteLaterVoters,
@@ -77,6 +78,7 @@ export async function openLayers(
       cut: (end) => settings.logger({ level: 'warn', name: 'log-end-cut', fields: { ...end } }),
     });
     openedResources.add(options.wal);
+    closeStateDirectory(settings.storeHome);
     const presence = newPresence(settings, options);
     const { wal } = options;
     let firstState = firstStateOf(settings, members, contents);

@@ -3,6 +3,7 @@
 
 import { statSync } from 'node:fs';
 import { sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
+import { createPrivateFile } from '../wal/directory/private-files.ts';
 import { type Disk, inlineDisk } from './disk.ts';
 import type { Files } from './files.ts';
 import { damageError } from './health.ts';
@@ -63,6 +64,7 @@ export async function copyRowsTo(
   { source, target, isShrinkable }: Record<'source' | 'target', string> & { isShrinkable: boolean },
 ): Promise<void> {
   const { copy } = diskForFullRead(files);
+  createPrivateFile(target);
   await copy(source, [
     'PRAGMA busy_timeout = 1000',
     'PRAGMA synchronous = OFF',

@@ -115,7 +115,7 @@ export async function receive(files: Files, data: SnapshotData, insist: Insistin
   await removeScratch(files);
   const descriptor = await insist(() => {
     makeDirectory(files);
-    return openSync(scratchPath, 'a');
+    return openSync(scratchPath, 'a', 0o600);
   });
   try {
     let unsyncedBytes = 0;

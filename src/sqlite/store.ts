@@ -36,6 +36,7 @@ import { comparesReplicas, type Version, type Versions } from '../services/servi
 import { decodeFocus } from '../services/state/outline.ts';
 import { tableStore } from '../services/state/state-store.ts';
 import { dataCodec } from '../services/table/data-codec.ts';
+import { createPrivateFile } from '../wal/directory/private-files.ts';
 import type { Database } from './api.ts';
 import { type BlankDatabase, blankOf, sharedBlankOf } from './blank-database.ts';
 import { abandonTransaction, type Connection, type Scope } from './connection.ts';
@@ -503,6 +504,7 @@ export class SqliteStore implements ServiceStore {
     try {
       await this.#file.insist(async () => {
         await disk.removeScratch(files);
+        createPrivateFile(files.scratchPath);
         await inlineDisk.run(files.scratchPath, ['PRAGMA synchronous = OFF', autoVacuumPragma]);
         // The part is read through a connection of its own.
         const database = (await this.#file.attached()) ?? this.#file.created();

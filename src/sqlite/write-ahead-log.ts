@@ -13,6 +13,7 @@ import { pathToFileURL } from 'node:url';
 import { UntypedKommanderError } from '../base/errors.ts';
 import { isSystemError } from '../base/thrown.ts';
 import { loadSqlite } from '../wal/directory/node-sqlite.ts';
+import { createPrivateFile } from '../wal/directory/private-files.ts';
 import type { Connection } from './connection.ts';
 import { checkPages, copyRowsTo, diskForFullRead } from './copies.ts';
 import {
@@ -308,7 +309,10 @@ export class WriteAheadLog {
       yield new Uint8Array();
       // If another program still reads an older state, the checkpoint could not bring the file up
       // to date. The pinned connection sees the present state, so copy that to a scratch file.
-      if (!hasAllCommits) await this.#track(() => loadSqlite().backup(reader, scratchPath));
+      if (!hasAllCommits) {
+        createPrivateFile(scratchPath);
+        await this.#track(() => loadSqlite().backup(reader, scratchPath));
+      }
       const sourcePath = hasAllCommits ? path : scratchPath;
       if (!hasAllCommits) descriptor = openSync(scratchPath, 'r');
       // Opened in this way, the file is read without the log.

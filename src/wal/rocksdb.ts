@@ -15,6 +15,7 @@ import { portable } from '../ports/portable.ts';
 import type { ReadRange, Wal, WalEvents } from '../ports/wal.ts';
 import type { Entry } from '../raft/types.ts';
 import { directoryFiles } from './directory/node-files.ts';
+import { closeToOthers } from './directory/private-files.ts';
 import { findStoreFormat, storePath } from './directory/store-directory.ts';
 import type { WriterLock } from './directory/store-lock.ts';
 import { contentBytes, diskFullError, isEssential } from './engine/reserve.ts';
@@ -104,6 +105,8 @@ export function rocksdbWal(options: RocksDbWalOptions): Wal {
     try {
       const end = await directory.unreadableEnd?.();
       const opened = await openStore(library, location);
+      // RocksDB has just made files for all to read, in a directory that may have stayed open.
+      if (options.directory === undefined) closeToOthers(path);
       if (end !== undefined) events.cut?.(end);
       return opened;
     } catch (error) {

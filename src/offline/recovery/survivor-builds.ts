@@ -21,8 +21,8 @@ export async function copyBuilds(survivors: readonly string[], draft: string): P
       const target = join(folderIn(draft), relative(from, source));
       const text = name.endsWith('.json') && !copied.has(target) && (await textOf(source));
       if (!text) continue;
-      await mkdir(dirname(target), { recursive: true });
-      await writeFile(target, text, { flush: true });
+      await mkdir(dirname(target), { recursive: true, mode: 0o700 });
+      await writeFile(target, text, { flush: true, mode: 0o600 });
       copied.add(target);
     }
   }

@@ -6,6 +6,7 @@
 // short, and in the last dry run before the real migration (`isLast`), for which the writes wait
 // anyway.
 
+import { createPrivateFile } from '../../wal/directory/private-files.ts';
 import { removeFile } from '../files.ts';
 import { isFull } from '../health.ts';
 import { ownStatements } from '../own-tables.ts';
@@ -49,6 +50,7 @@ async function tryOnCopy(job: Job, checks: DryRunChecks, seed: MigrationSeed): P
           await remote.open(files.path, seed, true);
           onStep('copying the database');
           await remote.exec(['PRAGMA synchronous = OFF']);
+          createPrivateFile(files.triedPath);
           await remote.run('VACUUM INTO ?', [[files.triedPath]]);
           await remote.close();
         });

@@ -69,6 +69,7 @@ function isEmptyFolder(path: string): Promise<boolean> {
   );
 }
 
-function isIgnored(name: string): boolean {
+/** Whether a name is one that file systems, systems and people leave in a directory. */
+export function isIgnored(name: string): boolean {
   return ignoredNames.has(name.toLowerCase()) || ignoredPattern.test(name);
 }

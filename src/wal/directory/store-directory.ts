@@ -11,6 +11,7 @@ import { isError } from '../../base/thrown.ts';
 import { parentOfCreated, renamePath, syncLocalDirectory } from '../../ports/file-system.ts';
 import { isOutOfSpace, unlessMissing } from '../files/files.ts';
 import { dataNamesIn } from './ignored-names.ts';
+import { closeToOthers } from './private-files.ts';
 
 const markName = 'KOMMANDER';
 const draftName = 'KOMMANDER.draft';
@@ -55,7 +56,10 @@ export async function claimStoreDirectory(path: string, format: StoreFormat): Pr
     // Node.js's permission model may forbid all syncs. Try one now, to fail before any file is
     // written.
     if ('permission' in process) await syncLocalDirectory(path);
-    if (await holdsStore(path, format)) return;
+    const isStore = await holdsStore(path, format);
+    // Only now is it certain that the directory is not a wrong one, with the files of others.
+    closeToOthers(path);
+    if (isStore) return;
     await writeMark(path, markOf(format));
     if (firstMade !== undefined) await syncParents(path, firstMade);
   } catch (cause) {

@@ -12,6 +12,7 @@ import { KommanderError } from '../../base/errors.ts';
 import { removePathSync } from '../../ports/file-system.ts';
 import { decodeRun, readRunHeader, runHeaderBytes } from '../../ports/run.ts';
 import { importSqlite, sqliteCodeOf } from '../directory/node-sqlite.ts';
+import { createPrivateFile } from '../directory/private-files.ts';
 import { corrupt, decodeOrThrowCorrupt, unlessMalformed } from '../engine/damage.ts';
 import { encodeBatchMark } from '../engine/record.ts';
 import { shortenedRun } from '../engine/run-rows.ts';
@@ -72,6 +73,7 @@ export async function openDatabase(path: string): Promise<SqliteStore> {
   const { DatabaseSync } = await importSqlite();
   const loss = lossOfDatabase(path);
   if (loss !== undefined) throw corrupt(loss, { file: databaseName });
+  createPrivateFile(join(path, databaseName));
   const database = sqliteCall(path, () => new DatabaseSync(join(path, databaseName)));
   try {
     return sqliteCall(path, () => {

@@ -16,9 +16,10 @@ import {
   syncFile,
 } from '../../../ports/file-system.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { type StoreHome, storeFileName } from '../../../services/instance.ts';
+import { isStateName, type StoreHome, storeFileName } from '../../../services/instance.ts';
+import { closeToOthers } from '../../../wal/directory/private-files.ts';
 import type { Replicas } from '../state/context.ts';
-import { lockStoreFolder } from './store-folder-lock.ts';
+import { lockName, lockStoreFolder } from './store-folder-lock.ts';
 import { isRefusal } from './store-rule.ts';
 import { storeNoteIn } from './uncertain-store.ts';
 
@@ -30,6 +31,12 @@ export function storeFolderOf(
 ): Record<'path' | 'dataPath' | 'ownerPath', string> {
   const path = join(directory, `partition-${partitionId}.store`);
   return { path, dataPath: join(path, 'data'), ownerPath: join(path, 'owner') };
+}
+
+/** Closes what a user or an earlier release has left open to others in `stateDirectory`. */
+export function closeStateDirectory({ directory }: StoreHome): void {
+  const isOwn = (name: string): boolean => isStateName(name) || name === lockName;
+  if (directory !== undefined) closeToOthers(directory, isOwn);
 }
 
 /** Whether the folder has files that were written for another partition, or by no known member. */

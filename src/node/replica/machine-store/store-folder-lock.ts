@@ -15,7 +15,7 @@ import {
 import type { NodeSettings } from '../../shared/index.ts';
 
 /** Not `LOCK`, because `stateDirectory` may be the directory of the log. */
-const lockName = 'stores.lock';
+export const lockName = 'stores.lock';
 
 /**
  * Lets this node use or delete the folder `path`. It creates `stateDirectory` if that is missing.
