@@ -7,7 +7,7 @@ import { reasonOf } from './commands/thrown.ts';
 
 /** What the option `health` of a service returns. */
 export interface Health {
-  /** Up to 64. Read-only tokens see them, so they must not quote the state's values. */
+  /** Up to 64. Only tokens with full access see their texts. */
   readonly findings: readonly MachineFinding[];
   /** Up to 1,000. */
   readonly gauges?: readonly Gauge[] | undefined;
@@ -27,7 +27,7 @@ export interface MachineFinding {
 /**
  * One measurement. The metric `kommander.service.gauge` shows its sum over a node's replicas,
  * labelled with the name and the label values. The machines that come with Kommander have metrics
- * of their own.
+ * of their own. Read-only tokens see the metrics, with these labels.
  */
 export type Gauge = readonly [name: string, value: number, ...labelValues: string[]];
 

@@ -16,16 +16,19 @@ import type {
   Explanation,
 } from '../../node/shared/api/diagnosis.ts';
 import type { HttpRoute, Served } from '../group.ts';
+import { limitedExplanation, limitedOverview } from './limited-views.ts';
 import { startingFindings } from './startup-diagnosis.ts';
 
 const acceptsGzip = /\bgzip\b(?!\s*;\s*q=0(?:\.0*)?\s*(?:,|$))/i;
 
 export const explainRoute: HttpRoute = {
   isForOperators: true,
-  async answer({ node }, context) {
+  async answer({ node, namedMachines }, context) {
     const options = explainOptionsOf(context);
     const { key, machine = key === undefined ? undefined : onlyMachineOf(node) } = options;
-    return jsonAnswer(200, await node.explain({ ...options, machine }));
+    const explanation = await node.explain({ ...options, machine });
+    const isFull = context.caller.access === 'full';
+    return jsonAnswer(200, isFull ? explanation : limitedExplanation(explanation, namedMachines));
   },
   answerStarting(start, context) {
     explainOptionsOf(context);
@@ -37,9 +40,13 @@ export const explainRoute: HttpRoute = {
 
 export const clusterRoute: HttpRoute = {
   isForOperators: true,
-  async answer({ node }, { query, headers }) {
+  async answer({ node, namedMachines }, { query, headers, caller }) {
     parseQuery(query, []);
-    const answer = jsonAnswer(200, await node.overview());
+    const overview = await node.overview();
+    const answer = jsonAnswer(
+      200,
+      caller.access === 'full' ? overview : limitedOverview(overview, namedMachines),
+    );
     return acceptsGzip.test(String(headers['accept-encoding'])) ? compressed(answer) : answer;
   },
   answerStarting: (start) =>

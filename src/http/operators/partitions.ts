@@ -6,7 +6,7 @@ import { invalidArgument } from '../../base/errors.ts';
 import { type HttpAnswer, jsonAnswer, parseQuery, type RouteContext } from '../../net/index.ts';
 import type { BalanceStep } from '../../node/shared/api/balance.ts';
 import type { PartitionChange, PartitionInfo } from '../../node/shared/api/map.ts';
-import type { Served } from '../group.ts';
+import type { HttpContext, Served } from '../group.ts';
 import { pagePartitions } from '../limits.ts';
 import type {
   BalanceJson,
@@ -16,6 +16,7 @@ import type {
   PartitionsJson,
   PlacementJson,
 } from './json/partitions.ts';
+import { withheld } from './limited-views.ts';
 import { stepsJson } from './node.ts';
 import { optionsOf, someFlag, someNumber } from './options.ts';
 import { surveyMembers } from './partition-survey.ts';
@@ -126,7 +127,7 @@ export async function placePartition({ node }: Served, context: RouteContext): P
   } satisfies PlacementJson);
 }
 
-export async function getBalance({ node }: Served, context: RouteContext): Promise<HttpAnswer> {
+export async function getBalance({ node }: Served, context: HttpContext): Promise<HttpAnswer> {
   parseQuery(context.query, []);
   const report = await node.explainBalance({ signal: context.signal });
   return jsonAnswer(200, {
@@ -134,6 +135,11 @@ export async function getBalance({ node }: Served, context: RouteContext): Promi
     nodes: report.nodes.map(({ nodeId, ...load }) => ({ node: nodeId, ...load })),
     recent: report.recent.map(moveJson),
     next: report.next.map(moveJson),
+    // A move can fail with the error that has stopped a machine.
+    problems:
+      context.caller.access === 'full'
+        ? report.problems
+        : report.problems.slice(0, 1).fill(withheld),
   } satisfies BalanceJson);
 }
 

@@ -9,7 +9,8 @@ import {
   type RouteContext,
 } from '../../net/index.ts';
 import type { StatusOptions } from '../../node/shared/api/node.ts';
-import type { Attached } from '../group.ts';
+import type { Attached, HttpContext } from '../group.ts';
+import { limitedStatus } from './limited-views.ts';
 
 /** The page that the parameters `from` and `limit` select. @throws INVALID_ARGUMENT */
 export function pageOf(context: RouteContext, defaultLimit: number): Required<StatusOptions> {
@@ -21,9 +22,10 @@ export function pageOf(context: RouteContext, defaultLimit: number): Required<St
   };
 }
 
-export function getStatus(served: Attached, context: RouteContext): HttpAnswer {
+export function getStatus(served: Attached, context: HttpContext): HttpAnswer {
+  const status = served.node.status(pageOf(context, Number.MAX_SAFE_INTEGER));
   const { partitions, endpoint, nodeId, clusterId, incarnation, state, ...rest } =
-    served.node.status(pageOf(context, Number.MAX_SAFE_INTEGER));
+    context.caller.access === 'full' ? status : limitedStatus(status);
   return jsonAnswer(200, {
     node: nodeId,
     clusterId,

@@ -1,15 +1,16 @@
 // `GET /v1/upgrade`: the result of `upgradeStatus`, with the names that the HTTP API has for nodes
 // and partitions.
 
-import { type HttpAnswer, jsonAnswer, parseQuery, type RouteContext } from '../../net/index.ts';
-import type { Served } from '../group.ts';
+import { type HttpAnswer, jsonAnswer, parseQuery } from '../../net/index.ts';
+import type { HttpContext, Served } from '../group.ts';
 import type { UpgradeJson } from './json/upgrade.ts';
+import { limitedUpgrade } from './limited-views.ts';
 
-export async function getUpgrade({ node }: Served, context: RouteContext): Promise<HttpAnswer> {
+export async function getUpgrade({ node }: Served, context: HttpContext): Promise<HttpAnswer> {
   parseQuery(context.query, []);
-  const { nodes, features, wayBack, machines } = await node.upgradeStatus({
-    signal: context.signal,
-  });
+  const status = await node.upgradeStatus({ signal: context.signal });
+  const { nodes, features, wayBack, machines } =
+    context.caller.access === 'full' ? status : limitedUpgrade(status);
   return jsonAnswer(200, {
     nodes: nodes.map(({ nodeId, restart: { partitionIds, ...restart }, ...release }) => ({
       node: nodeId,

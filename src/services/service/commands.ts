@@ -81,10 +81,10 @@ export function copiedResult<Result>(
   definition: { readonly resultCodec?: Codec<Result>; readonly builtIn?: boolean },
   result: Result,
 ): Result {
-  const { resultCodec, builtIn } = definition;
+  const { resultCodec } = definition;
   if (resultCodec === undefined) {
     if (result === undefined || sharedTypes.has(typeof result)) return result;
-    const isOwn = builtIn === true || workflowsKey in definition;
+    const isOwn = isOfLibrary(definition);
     const copy = isOwn ? shallowCopyOf(result) : undefined;
     if (copy !== undefined) return copy as Result;
   }
@@ -197,4 +197,11 @@ function shallowCopyOf(result: unknown): object | undefined {
     else if (isObject(field)) return undefined;
   }
   return copy;
+}
+
+/**
+ * Whether a definition is that of the recipes or the workflows, and so no code of an application.
+ */
+export function isOfLibrary(definition: { readonly builtIn?: boolean }): boolean {
+  return definition.builtIn === true || workflowsKey in definition;
 }

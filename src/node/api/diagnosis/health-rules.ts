@@ -38,8 +38,9 @@ export function healthFindings(reports: readonly ServiceReport[]): Finding[] {
     const lines = parts.flatMap(({ partitionId, finding }) =>
       finding.evidence.map((line) => `partition ${partitionId}: ${line}`),
     );
-    return (ids.length > 1 ? parts.slice(0, 1) : parts).map(({ finding }) => ({
+    return (ids.length > 1 ? parts.slice(0, 1) : parts).map(({ machine, finding }) => ({
       ...finding,
+      service: machine,
       cause: findingCauses.find((each) => each === finding.cause) ?? 'service-unhealthy',
       ...(ids.length > 1 && { evidence: few(lines) }),
       ...partitionFields(ids),

@@ -61,6 +61,8 @@ export interface Finding {
   /** The first 100 affected partitions; `partitionCount` counts them all. */
   readonly partitionIds?: readonly PartitionId[];
   readonly partitionCount?: number;
+  /** Present if a service has reported the finding of itself: its name in the option `machines`. */
+  readonly service?: string;
   readonly summary: string;
   readonly evidence: readonly string[];
   /** What to do. Commands are enclosed in backticks. */
