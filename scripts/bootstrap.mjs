@@ -118,7 +118,8 @@ function ownOrFetchedNode() {
   const { node: version } = process.versions;
   const [major = 0, minor = 0] = version.split('.').map(Number);
   // As `engines` of package.json.
-  if ((major === 22 && minor >= 18) || major === 24 || major >= 26) return process.execPath;
+  if ((major === 22 && minor >= 18) || (major === 24 && minor >= 4) || major >= 26)
+    return process.execPath;
   const wanted = manifestIn('tools')?.devDependencies?.node;
   // `npm ci` empties this folder, so the tools leave no second copy.
   const fetched = path.join(root, `node_modules/.cache/node-${wanted}`, nodeName);

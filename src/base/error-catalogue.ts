@@ -228,8 +228,8 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   /** A timestamp is too far ahead of this node's time, and was ignored. Check the clocks. */
   CLOCK_DRIFT: transient,
   /**
-   * An optional package is missing or does not work here, or a bundle lacks a file. The message
-   * says what to install.
+   * An optional package is missing or does not work here, a bundle lacks a file, or the runtime's
+   * SQLite is too old. The message says what to install.
    */
   MISSING_DEPENDENCY: permanent,
   /** A peer sent an invalid message, and the connection was closed. */

@@ -1,9 +1,11 @@
 // `kommander/sqlite`: keeps the state of a service in SQLite instead of in memory.
 
+import { KommanderError } from '../base/errors.ts';
 import { type OptionTable, settingsOf } from '../base/option-table.ts';
 import { ownOptions } from '../base/own-options.ts';
 import { isObject } from '../base/plain-object.ts';
 import { storageKey } from '../services/service/store.ts';
+import { sqliteDefect, supportedNodes } from '../wal/directory/node-sqlite.ts';
 import type { Database, SqliteOptions, SqlParameters } from './api.ts';
 import { databaseOf } from './database.ts';
 import { checkSqlCalls } from './driver/calls.ts';
@@ -42,6 +44,7 @@ const optionTable: OptionTable<SqliteOptions> = {
  * @throws INVALID_OPTION, MISSING_DEPENDENCY
  */
 export function sqlite(options: SqliteOptions): () => Database {
+  checkRuntime();
   // By `_isHistory`, a frozen version says that its schema is a series of migrations.
   const { _isHistory, ...given }: SqliteOptions & { readonly _isHistory?: boolean } = {
     ...ownOptions(options, Object.keys(optionTable)),
@@ -67,6 +70,16 @@ export function sqlite(options: SqliteOptions): () => Database {
   // By `_shape`, `kommander serve --watch` tells that the tables were edited.
   const _shape = JSON.stringify(checked);
   return Object.assign(() => databaseOf(() => undefined), { [storageKey]: storage, _shape });
+}
+
+/** npm only warns of `engines`. This runs before any node or tool has opened a file. */
+function checkRuntime(): void {
+  const defect = sqliteDefect();
+  if (defect === undefined) return;
+  throw new KommanderError(`${defect}. Use ${supportedNodes}, which opens the same data`, {
+    code: 'MISSING_DEPENDENCY',
+    details: { reason: 'SQLite is too old' },
+  });
 }
 
 /** The client for Drizzle's synchronous driver, `drizzle-orm/durable-sqlite`. */

@@ -35,10 +35,14 @@ test('every dependency admits the versions of Node.js that the package admits', 
 
 test('pages and messages name the versions of Node.js that the package admits', () => {
   const { major, minor } = semver.minVersion(engines.node);
-  const excluded = Array.from({ length: 20 }, (_, at) => major + 1 + at).filter(
-    (line) => !semver.satisfies(`${line}.0.0`, engines.node),
-  );
-  const wanted = `Node.js ${major}.${minor} or newer (not ${excluded.join(' or ')})`;
+  const excluded = Array.from({ length: 20 }, (_, at) => major + 1 + at).flatMap((line) => {
+    const admitted = (each: number) => semver.satisfies(`${line}.${each}.0`, engines.node);
+    const first = Array.from({ length: 50 }, (_, at) => at).find(admitted);
+    if (first === undefined) return `${line}`;
+    return first === 0 ? [] : `${line}.0 to ${line}.${first - 1}`;
+  });
+  const listed = new Intl.ListFormat('en', { type: 'disjunction' }).format(excluded);
+  const wanted = `Node.js ${major}.${minor} or newer (not ${listed})`;
   const named = filesLike(['README.md', 'docs/**/*.md', 'src/wal/directory/node-sqlite.ts'])
     .map((file) => ({ file, text: read(file).replaceAll('\n', ' ') }))
     .flatMap(({ file, text }) =>

@@ -14,6 +14,22 @@ import { loadSqlite } from '../../src/wal/directory/node-sqlite.ts';
 import { anything, type SqliteReplica, sqliteReplica } from '../support/sqlite-replica.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 
+test('a state in SQLite is refused on a SQLite before 3.50.2, which loses writes', (t) => {
+  const real = Object.getOwnPropertyDescriptor(process.versions, 'sqlite') ?? {};
+  t.after(() => Object.defineProperty(process.versions, 'sqlite', real));
+  const defineOn = (value: string | undefined) => (): unknown => {
+    Object.defineProperty(process.versions, 'sqlite', { value });
+    return sqlite({ schema: '' });
+  };
+  for (const version of ['3.9.9', '3.49.1', '3.50.0', '3.50.1'])
+    assert.throws(defineOn(version), {
+      code: 'MISSING_DEPENDENCY',
+      message: new RegExp(`has SQLite ${version}, .* Use Node.js 22.18 or newer \\(not 23, 24.0 to`),
+    });
+  // Without a listed version, SQLite itself is asked.
+  for (const version of ['3.50.2', '3.51.0', '3.100.0', '4.0.0', undefined]) defineOn(version)();
+});
+
 test('each parameter gets the value at the position of its number', async (t) => {
   const replica = sqliteReplica(defineMachine({ initial: sqlite({ schema: '' }), ...anything }));
   t.after(() => replica[Symbol.asyncDispose]());

@@ -11,6 +11,7 @@ import type { ServeOptions } from '../../server/options/serve.ts';
 import { openFilesMax } from '../../server/serve/open-files.ts';
 import { checkSecurity, nodeSecurityOf } from '../../server/serve/security.ts';
 import { systemClock } from '../../time/system-clock.ts';
+import { sqliteDefect, supportedNodes } from '../../wal/directory/node-sqlite.ts';
 import { credentialsOf } from '../remote/http-client.ts';
 import { type Target, targetAt } from '../remote/target.ts';
 import { checkCertificates } from './certificates.ts';
@@ -74,7 +75,7 @@ export async function examineLocally(options: ServeOptions): Promise<Examination
           'a process with other ports has its log store open',
           'Stop that process, or correct --data.',
         )
-      : ok('node', `checked for a start of ${nodeId} with Node.js ${process.versions.node}`),
+      : checkRuntime(nodeId),
     unchecked(
       'ports',
       `whether other hosts reach ${options.advertise}`,
@@ -82,6 +83,14 @@ export async function examineLocally(options: ServeOptions): Promise<Examination
     ),
   );
   return { nodeId, isRunning, checks };
+}
+
+/** Only a warning, because a node without a state in SQLite starts and loses nothing. */
+function checkRuntime(nodeId: string): Check {
+  const defect = sqliteDefect();
+  return defect === undefined
+    ? ok('node', `checked for a start of ${nodeId} with Node.js ${process.versions.node}`)
+    : warning('node', defect, `Use ${supportedNodes}.`);
 }
 
 async function checkSettings(options: ServeOptions): Promise<Check> {

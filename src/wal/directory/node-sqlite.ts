@@ -8,6 +8,9 @@ import { isError } from '../../base/thrown.ts';
 
 type Sqlite = typeof import('node:sqlite');
 
+/** The versions that `engines` admits, for messages. */
+export const supportedNodes = 'Node.js 22.18 or newer (not 23, 24.0 to 24.3, or 25)';
+
 let loading: Promise<Sqlite> | undefined;
 
 /**
@@ -50,6 +53,28 @@ export function loadSqlite(): Sqlite {
   }
 }
 
+/**
+ * Why this runtime's SQLite must not hold a state; undefined if it may. After a rollback to a
+ * savepoint, SQLite before 3.50.2 can write frames without checksums, and its recovery drops them
+ * and all later commits. The log store is safe, because it rolls back only whole transactions.
+ */
+export function sqliteDefect(): string | undefined {
+  const version = process.versions.sqlite ?? askedVersion();
+  const [major = 0, minor = 0, patch = 0] = version.split('.').map(Number);
+  if (major * 1_000_000 + minor * 1_000 + patch >= 3_050_002) return undefined;
+  return `this Node.js (${process.version}) has SQLite ${version}, which can lose acknowledged writes at a crash; a state in SQLite needs 3.50.2 or newer`;
+}
+
+/** Other runtimes may not list their SQLite. */
+function askedVersion(): string {
+  const database = new (loadSqlite().DatabaseSync)(':memory:');
+  try {
+    return String(database.prepare('SELECT sqlite_version() AS version').get()?.version);
+  } finally {
+    database.close();
+  }
+}
+
 async function load(): Promise<Sqlite> {
   const restore = silenceWarning();
   try {
@@ -74,7 +99,7 @@ function silenceWarning(): () => void {
 function missing(cause: unknown): KommanderError {
   return new KommanderError(
     `this Node.js (${process.version}) has no SQLite, which states in SQLite need, and the segment and the SQLite log store for their lock at ` +
-      'least: use Node.js 22.18 or newer (not 23 or 25), without --no-experimental-sqlite',
+      `least: use ${supportedNodes}, without --no-experimental-sqlite`,
     { code: 'MISSING_DEPENDENCY', details: { reason: 'node:sqlite is missing' }, cause },
   );
 }
