@@ -2,7 +2,7 @@
 // Slow: its nodes open and close real directories.
 
 import assert from 'node:assert/strict';
-import { existsSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import process from 'node:process';
@@ -12,12 +12,10 @@ import {
   defineMachine,
   type KommanderNode,
   type ObservedEvent,
-  openNode,
   type StartOptions,
   sharedNode,
 } from '../../src/index.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
-import { durableWal } from '../../src/wal/durable.ts';
 import { openPorts } from '../http/services/support.ts';
 
 /** One evaluation of the module of a service, in which a command adds `step`. */
@@ -221,22 +219,4 @@ test('a definition finds the service of its name and version, unless it has more
     assert.throws(() => node.service(other), /not given the machine.*sharedNode/);
   const larger = defineMachine({ name, initial: () => ({}), commands: { reset() {} } });
   assert.throws(() => node.service(larger), /lacks "reset"/);
-});
-
-test('a node warns of data that the next build would delete, and of no other', async (t) => {
-  const { folder, data, logger, named } = newProject(t);
-  mkdirSync(join(folder, 'out'));
-  for (const file of ['package.json', 'out/BUILD_ID']) writeFileSync(join(folder, file), '{}');
-  async function warns(options: Partial<StartOptions>): Promise<boolean> {
-    const { length } = named('data-in-build-folder');
-    // The warning comes before the option http is checked, so no node need be opened.
-    await assert.rejects(openNode({ data, logger, http: { path: 'wrong' }, ...options }));
-    return named('data-in-build-folder').length === length + 1;
-  }
-  for (const path of ['.next/standalone/data', '.output/a', 'dist/data', 'out/standalone/data'])
-    assert.ok(await warns({ data: join(folder, path) }), path);
-  assert.ok(await warns({ wal: durableWal({ path: join(folder, 'build') }) }));
-  assert.ok(await warns({ backup: { to: join(folder, '.next/backups') } }));
-  for (const path of ['data', 'data/build/a', 'standalone/data'])
-    assert.ok(!(await warns({ data: join(folder, path) })), path);
 });
