@@ -1,14 +1,21 @@
 // Lets a node notice that it was deployed with source edits that `kommander freeze` has never
-// bundled. This is for advice only: the node runs the frozen code in any case.
+// bundled. Such a node does not start, so comments and formatting must not count as edits.
 
-import { existsSync, readFileSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { basename, dirname, relative, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { tokenHash, unformattedSql } from './formatting.ts';
 import { exactHash, textHash } from './hashes.ts';
 import { bundleName, type VersionsRecord } from './record.ts';
 import { differenceOf } from './sql-folder.ts';
 
 type Frozen = Omit<VersionsRecord, 'format'>;
+
+/**
+ * A compiler's output for a source in JavaScript has the name of that source. It would look edited,
+ * and no freeze of the source could change that.
+ */
+const compilerMark = /["']__esModule["']|^\/\/# sourceMappingURL=/m;
 
 /**
  * The files that have changed since they were frozen, by their paths from the working directory. A
@@ -19,14 +26,19 @@ type Frozen = Omit<VersionsRecord, 'format'>;
 export function editedFiles(url: string | undefined, record: Frozen): string[] {
   if (url?.startsWith('file:') !== true) return [];
   const folder = dirname(fileURLToPath(url));
-  if (!basename(folder).endsWith('.versions') || !existsSync(resolve(folder, record.module)))
-    return [];
-  const differs = (path: string, hashOf: (text: string) => string, frozen: string): boolean => {
-    const text = ifReadable(() => readFileSync(resolve(folder, path), 'utf8'));
+  if (!basename(folder).endsWith('.versions')) return [];
+  const textOf = (path: string): string | undefined =>
+    ifReadable(() => readFileSync(resolve(folder, path), 'utf8'));
+  const moduleText = textOf(record.module);
+  if (moduleText === undefined || compilerMark.test(moduleText)) return [];
+  const differs = (path: string, hashOf: (text: string) => string, frozen?: string): boolean => {
+    const text = textOf(path);
     return text !== undefined && hashOf(text) !== frozen;
   };
   const sources = Object.entries(record.sources).flatMap(([path, frozen]) =>
-    differs(path, textHash, frozen) ? path : [],
+    differs(path, textHash, frozen) && differs(path, tokenHash, record.tokenHashes?.[path])
+      ? path
+      : [],
   );
   const bundles = record.versions.flatMap(({ number, hashes }) =>
     differs(bundleName(number), exactHash, hashes.file) ? bundleName(number) : [],
@@ -39,7 +51,7 @@ function editedMigrations(folder: string, record: Frozen): string[] {
   const { migrationsFolder } = record;
   if (migrationsFolder === undefined) return [];
   const found = ifReadable(() =>
-    differenceOf(resolve(folder, migrationsFolder), record.migrations),
+    differenceOf(resolve(folder, migrationsFolder), record.migrations, unformattedSql),
   );
   if (found === undefined) return [];
   return [...found.changed, ...found.added].map(({ name }) => `${migrationsFolder}/${name}`);

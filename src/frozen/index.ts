@@ -50,7 +50,7 @@ export function openVersions(
   // draft (the source as it is now), with the frozen machine attached under `deployedKey`.
   const _define = (sourceDefinition: AnyDefinition): object => {
     const machine = define(draftOf(sourceDefinition, frozen));
-    const deployed = deployedOf(machine, frozen, () => editedFiles(url, record));
+    const deployed = deployedOf(machine, frozen, editedFiles(url, record));
     return Object.assign(machine, { [deployedKey]: deployed });
   };
   return {
@@ -59,7 +59,7 @@ export function openVersions(
   };
 }
 
-function deployedOf(draft: Defined, frozen: AnyDefinition, findEdits: () => string[]): Deployed {
+function deployedOf(draft: Defined, frozen: AnyDefinition, edited: string[]): Deployed {
   // `authorize` is not replicated, and may use what the application has set up at its start. So it
   // is taken from the source, and not from the bundle.
   const { authorize = frozen.authorize } = draft.definition;
@@ -67,7 +67,7 @@ function deployedOf(draft: Defined, frozen: AnyDefinition, findEdits: () => stri
   const create = machine as unknown as (partitionId: PartitionId) => StateMachine;
   return {
     definition: machine.definition,
-    findEdits,
+    editedFiles: edited,
     create(partitionId) {
       const replica = create(partitionId);
       // The application asks its node for the service by the value that it has defined, which is

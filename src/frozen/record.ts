@@ -13,6 +13,8 @@ export interface Origin {
   readonly module: string;
   /** The `textHash` of each file of the application that the newest code was made from. */
   readonly sources: Readonly<Record<string, string>>;
+  /** The `tokenHash` of those that are scripts or JSON. Releases before 0.13.0 wrote none. */
+  readonly tokenHashes?: Readonly<Record<string, string>> | undefined;
 }
 
 /** The versions of one service. */

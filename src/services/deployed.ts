@@ -7,7 +7,6 @@ import { invalidOption } from '../base/errors.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { AnyDefinition } from './definition.ts';
-import type { MachineFinding } from './health.ts';
 
 /** The newest version of a service, as it was frozen. */
 export interface Deployed {
@@ -17,8 +16,11 @@ export interface Deployed {
    * the cluster numbers as versions itself): its replicas then get their code from their node.
    */
   create?(partitionId: PartitionId): StateMachine;
-  /** Lists the source files that have changed since the freeze, if the sources are present. */
-  findEdits(): readonly string[];
+  /**
+   * The source files that had changed since the freeze when the service was defined, if the sources
+   * are present. A later update of the files does not concern the program that runs.
+   */
+  readonly editedFiles: readonly string[];
 }
 
 /** A property of the result of `defineMachine`. All copies of the package share the key. */
@@ -33,11 +35,12 @@ export function deployedOf(machine: unknown): Deployed | undefined {
 }
 
 /**
- * Makes sure that the application cannot call anything that its nodes do not have.
+ * Makes sure that the frozen code, which the node runs, is what the application was deployed with.
+ * The names of the operations can be compared even without the source files.
  *
- * @throws INVALID_OPTION the source has a command or query that was not frozen
+ * @throws INVALID_OPTION the source has an edit, a command or a query that was not frozen
  */
-export function checkFrozen(name: string, source: AnyDefinition, frozen: AnyDefinition): void {
+export function checkFrozen(name: string, source: AnyDefinition, { definition: frozen, editedFiles }: Deployed): void {
   for (const kind of ['commands', 'queries'] as const) {
     const added = Object.keys(source[kind] ?? {}).find(
       (each) => !Object.hasOwn(frozen[kind] ?? {}, each),
@@ -48,18 +51,9 @@ export function checkFrozen(name: string, source: AnyDefinition, frozen: AnyDefi
         `has "${name}", whose ${kind} have "${added}", which is not frozen. Run kommander freeze, and deploy again`,
       );
   }
-}
-
-/**
- * The warning in `kommander explain` of a node that runs the frozen version although these files
- * were edited since.
- */
-export function unfrozenEdit(files: readonly string[]): MachineFinding {
-  return {
-    cause: 'edit-not-frozen',
-    severity: 'warning',
-    summary: 'a service was edited after it was frozen, and runs without the edit',
-    evidence: files.map((file) => `${file} has changed`),
-    nextStep: 'Freeze the service and deploy it again. Let CI freeze with `--check`.',
-  };
+  if (editedFiles.length > 0)
+    throw invalidOption(
+      'machines',
+      `has "${name}", which would run without the edits of ${editedFiles.join(', ')}, because they are not frozen. Run kommander freeze and deploy again, or undo the edits. Both keep the data`,
+    );
 }

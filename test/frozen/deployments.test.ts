@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { rmSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
+import { pathToFileURL } from 'node:url';
 import type { KommanderNode, StartOptions } from '../../src/index.ts';
 import type { ObservedEvent } from '../../src/ports/observer.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
@@ -57,6 +58,12 @@ function starter(t: TestContext, options: Partial<StartOptions>) {
   };
 }
 
+/** A node cannot notice the edits of a compiled application. */
+function markAsCompiled(project: Project): void {
+  const mark = ['//#', 'sourceMappingURL=shop.js.map'].join(' ');
+  project.write('shop.ts', `${project.read('shop.ts')}\n${mark}\n`);
+}
+
 const deployedNode = { nodeId: 'a', members: ['a'], listen: '127.0.0.1:0' };
 const adding = (version: number) => async (node: KommanderNode, shop: AnyService) => {
   await call(node, shop, 'state').catch(() => {});
@@ -65,32 +72,59 @@ const adding = (version: number) => async (node: KommanderNode, shop: AnyService
 };
 
 for (const worker of [false, true]) {
-  test(`a deployed node runs the frozen code, and reports an edit${worker ? ', in a worker thread' : ''}`, async (t) => {
+  test(`a deployed node does not start with an edit until it is frozen or undone${worker ? ', in a worker thread' : ''}`, async (t) => {
     const project = new Project(t, counter);
     await project.freeze();
-    project.edit('step.ts', '1', '10');
-    await project.freeze();
-    project.edit('step.ts', '10', '200');
     const start = starter(t, { ...deployedNode, worker });
-    await start(project, async (node, shop, warnings) => {
-      assert.equal(await call(node, shop, 'add'), 10);
-      assert.ok(warnings.includes('edit-not-frozen'));
-      // A node asks its services for their findings from time to time.
-      const finding = async () =>
-        (await node.explain()).findings.find(({ cause }) => cause === 'edit-not-frozen');
-      await until(async () => (await finding()) !== undefined, 20);
-      assert.match(String((await finding())?.evidence), /step\.ts has changed/);
+    assert.equal(await start(project, adding(1)), 1);
+    project.edit('step.ts', '1', '10');
+    await assert.rejects(start(project, adding(1)), {
+      code: 'INVALID_OPTION',
+      message: /without the edits of .*step\.ts, .* Run kommander freeze/,
     });
+    project.edit('step.ts', '10', '1');
+    assert.equal(await start(project, adding(1)), 2);
+    project.edit('step.ts', '1', '200');
     project.edit('shop.ts', 'commands: {', 'commands: { clear: () => 0,');
     await assert.rejects(start(project, adding(2)), /"clear", which is not frozen/);
     await project.freeze();
-    project.edit('step.ts', 'export', '// A comment.\nexport');
-    await start(project, async (node, shop, warnings) => {
-      assert.equal(await adding(3)(node, shop), 210);
-      assert.ok(!warnings.includes('edit-not-frozen'));
-    });
+    assert.equal(await start(project, adding(2)), 202);
   });
 }
+
+test('a deployed node starts after edits of comments and formatting, but not with a new migration', async (t) => {
+  const project = new Project(t, tables);
+  await project.freeze(...withSql);
+  project.edit('shop.ts', "from 'kommander';", 'from "kommander"// A comment.');
+  project.edit('shop.ts', 'add: (db, name) =>', 'add:(db,name,)=>');
+  project.edit('sql/0000_first.sql', 'CREATE TABLE', '-- A comment.\ncreate  table');
+  for (const file of ['shop.ts', 'sql/0000_first.sql'])
+    project.write(file, project.read(file).replaceAll('\n', '\r\n'));
+  const start = starter(t, deployedNode);
+  assert.equal(await start(project, adding(1)), 1);
+  project.write('sql/0001_age.sql', 'ALTER TABLE users ADD COLUMN age INTEGER;');
+  await assert.rejects(start(project, adding(2)), /without the edits of .*0001_age\.sql/);
+});
+
+test('files that change after the program has loaded its service do not count', async (t) => {
+  const project = new Project(t, counter);
+  await project.freeze();
+  const { shop } = (await import(pathToFileURL(project.path('shop.ts')).href)) as {
+    readonly shop: AnyService;
+  };
+  project.edit('step.ts', '1', '10');
+  const options = { ...deployedNode, data: temporaryDirectory(t), logger() {} };
+  await using node = await openNode({ ...options, machines: { shop } });
+  assert.equal(await call(node, shop, 'add'), 1);
+});
+
+test("a compiler's output is not taken for an edited source, and the frozen code runs", async (t) => {
+  const project = new Project(t, counter);
+  await project.freeze();
+  project.edit('shop.ts', '+= step', '+= 10 * step');
+  markAsCompiled(project);
+  assert.equal(await starter(t, deployedNode)(project, adding(1)), 1);
+});
 
 test('calls and messages pass the frozen schemas, but authorize is that of the source', async (t) => {
   const project = new Project(t, {
@@ -112,6 +146,7 @@ test('calls and messages pass the frozen schemas, but authorize is that of the s
   await project.freeze();
   project.edit('shop.ts', "'frozen'", "'edited'");
   project.edit('shop.ts', '() => true', '() => false');
+  markAsCompiled(project);
   const machines = await project.deployed<'shop' | 'sender'>();
   const options = { data: temporaryDirectory(t), http: { listen: '127.0.0.1:0' }, logger() {} };
   await using node = await openNode({ ...deployedNode, ...options, machines });
@@ -129,7 +164,9 @@ test('a development node and a test cluster run the source, but a node with a ba
   await project.freeze();
   project.edit('step.ts', '1', '7');
   assert.equal(await starter(t, {})(project, adding(1)), 7);
-  assert.equal(await starter(t, { backup: { to: temporaryDirectory(t) } })(project, adding(1)), 1);
+  assert.ok(await starter(t, {})(project, async (_, __, names) => names.includes('edit-not-frozen')));
+  const withBackup = starter(t, { backup: { to: temporaryDirectory(t) } });
+  await assert.rejects(withBackup(project, adding(1)), /they are not frozen/);
   const { shop } = await project.deployed();
   await using cluster = await testCluster({ nodes: 1, machines: { shop } });
   assert.equal(await call(cluster.node(), shop, 'add'), 7);
@@ -144,6 +181,7 @@ test('kommander serve runs the source only with --watch', async (t) => {
   );
   await project.freeze();
   project.edit('step.ts', '1', '7');
+  markAsCompiled(project);
   for (const watch of [false, true]) {
     const [listen, http] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`);
     const flags = { machines: project.path('shop.ts'), wal: 'memory', listen, http, watch };

@@ -49,7 +49,7 @@ export function openBuilds(folder: BuildsFolder): {
   // result carries both the definition in the source and the frozen one, and the node chooses which
   // of them to run.
   const _define = (source: AnyDefinition): object => {
-    const deployed: Deployed = { definition, findEdits };
+    const deployed: Deployed = { definition, editedFiles: findEdits() };
     return Object.assign(machineOf(image, source), { [deployedKey]: deployed });
   };
   // The service as the latest earlier build in the folder has it, for the test of an upgrade.

@@ -17,6 +17,7 @@ const headSchema = v.object({
   module: v.string(),
   migrationsFolder: v.optional(v.string()),
   sources: v.record(v.string(), v.string()),
+  tokenHashes: v.optional(v.record(v.string(), v.string())),
 });
 const buildSchema = v.object({
   id,

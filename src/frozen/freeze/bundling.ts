@@ -5,6 +5,7 @@ import { readFileSync } from 'node:fs';
 import { dirname, relative, resolve, sep } from 'node:path';
 import { must } from '../../base/assert.ts';
 import type { Build } from '../builds/format.ts';
+import { tokenHash } from '../formatting.ts';
 import { exactHash, textHash } from '../hashes.ts';
 import { type Built, type Esbuild, firstMessageOf, type PluginBuild } from './esbuild.ts';
 import { noticesOf } from './notices.ts';
@@ -25,6 +26,8 @@ export interface Bundle {
   readonly folders: ReadonlyMap<string, string>;
   /** The `textHash` of each bundled file outside of packages, by its relative path. */
   readonly sources: Readonly<Record<string, string>>;
+  /** The `tokenHash` of those that are scripts or JSON. */
+  readonly tokenHashes: Readonly<Record<string, string>>;
   /** A hash of all bundled files, including those of packages. */
   readonly inputsHash: string;
   /** The modules outside of packages, as the comments in `text` name them. */
@@ -85,6 +88,10 @@ export async function bundleOf(esbuild: Esbuild, service: Service): Promise<Bund
   const sources = hashes.flatMap(({ path, hash, isOwn }) =>
     isOwn ? [[pathFrom(service.folder, path), hash] as const] : [],
   );
+  sources.sort(([one], [other]) => (one < other ? -1 : 1));
+  const tokenHashes = sources
+    .filter(([path]) => /\.(?:[cm]?[jt]s|json)$/.test(path))
+    .map(([path]) => [path, tokenHash(readFileSync(resolve(service.folder, path), 'utf8'))] as const);
   const { inputs } = must(Object.values(built.metafile.outputs)[0], 'a build has an output');
   const bundled = files.filter((path) => inputs[path]?.bytesInOutput);
   return {
@@ -92,7 +99,8 @@ export async function bundleOf(esbuild: Esbuild, service: Service): Promise<Bund
     licenceNotices: noticesOf(base, bundled),
     refusal: refusalOf(service, built),
     folders,
-    sources: Object.fromEntries(sources.sort(([one], [other]) => (one < other ? -1 : 1))),
+    sources: Object.fromEntries(sources),
+    tokenHashes: Object.fromEntries(tokenHashes),
     ownFiles: files.filter((path) => !path.includes('node_modules/')),
     inputsHash: exactHash([...new Set(hashes.map(({ hash }) => hash))].sort().join()),
   };

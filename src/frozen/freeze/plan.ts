@@ -105,6 +105,7 @@ async function planFor(tools: Tools, baseline: FreezeBaseline): Promise<Plan> {
     module: pathFrom(service.folder, service.module),
     migrationsFolder,
     sources: bundle.sources,
+    tokenHashes: bundle.tokenHashes,
   };
   const changes = changesOf(baseline, bundle);
   if (await isFrozen(esbuild, baseline, made)) {
@@ -189,8 +190,11 @@ async function withUpdatedSourceLines(
 ): Promise<Contents> {
   const { order, stored, currentBuilds } = start;
   const [[head], [current]] = [stored.heads, currentBuilds];
-  if (head === undefined || current === undefined)
-    return contentsOf({ ...stored, record: stored.record && { ...stored.record, ...origin } });
+  if (head === undefined || current === undefined) {
+    // A folder of release 0.5.0 keeps its format while its code is unchanged.
+    const record = stored.record && { ...stored.record, ...origin, tokenHashes: undefined };
+    return contentsOf({ ...stored, record });
+  }
   const script = await scriptOf(esbuild, order, bundle);
   // The frozen text is never replaced, because a cluster may run it. So the new line numbers
   // (`places`) are taken only if they describe that very text.
