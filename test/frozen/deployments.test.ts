@@ -126,6 +126,29 @@ test("a compiler's output is not taken for an edited source, and the frozen code
   assert.equal(await starter(t, deployedNode)(project, adding(1)), 1);
 });
 
+for (const [kind, options] of [['deployed', deployedNode], ['development', {}]] as const)
+  test(`on a ${kind} node, a new field needs a build after the first`, async (t) => {
+    const start = starter(t, options);
+    const project = new Project(t, counter);
+    const unfrozen = project.copy();
+    unfrozen.edit('shop.ts', importOf('versions', 'shop.versions/index.js'), 'const versions = {};');
+    assert.equal(await start(unfrozen, adding(1)), 1);
+    const grow = (each: Project): void => each.edit('shop.ts', 'total: 0,', 'total: 0, refunds: 0,');
+    const hasty = project.copy();
+    grow(hasty);
+    await hasty.freeze();
+    await assert.rejects(start(hasty, adding(1)), /initial has gained refunds/);
+    await project.freeze();
+    assert.equal(await start(project, adding(1)), 2);
+    grow(project);
+    await assert.rejects(start(project, adding(1)), /initial has gained refunds|are not frozen/);
+    await project.freeze();
+    await start(project, async (node, shop) => {
+      await adding(2)(node, shop);
+      assert.deepEqual(await call(node, shop, 'state'), { total: 3, limits: {}, refunds: 0 });
+    });
+  });
+
 test('calls and messages pass the frozen schemas, but authorize is that of the source', async (t) => {
   const project = new Project(t, {
     'shop.ts': `import { command, defineMachine } from 'kommander';

@@ -19,6 +19,7 @@ import { stateTopic } from '../../src/node/api/diagnosis/state-report.ts';
 import { nodeTopic, replicasTopic } from '../../src/node/api/diagnosis/topics.ts';
 import { lastEndpointsCodec } from '../../src/node/control/gossip/last-endpoints.ts';
 import { machinesTopic } from '../../src/node/control/partitions/machine-calls.ts';
+import { storedFieldsCodec } from '../../src/node/added-fields.ts';
 import { stopNotesCodec } from '../../src/node/replays.ts';
 import { writeTopic } from '../../src/node/replica/calls/remote.ts';
 import { compareTopic } from '../../src/node/replica/divergence/leader-comparison.ts';
@@ -142,6 +143,9 @@ export const mapDecoders: readonly Decoder[] = [
   ]),
   described('stops', stopsCodec, [
     [{ partitionId: 1, index: 9, term: 2, timer: 1, fromIndex: 7, what: 'a', isSkipWanted: true }],
+  ]),
+  described('initial-fields', storedFieldsCodec, [
+    [{ machine: 'shop', version: '1', path: 'limits.', names: ['daily', 'weekly'] }],
   ]),
   described('stop-notes', stopNotesCodec, [
     [

@@ -26,6 +26,7 @@ export function absentFields(initial: object, state: object): AbsentField[] {
   return absent;
 }
 
-function hasFields(value: unknown): value is Record<string, unknown> {
+/** Whether it is an object whose keys are fields, unlike those of a list or a map. */
+export function hasFields(value: unknown): value is Record<string, unknown> {
   return Object.prototype.toString.call(value) === '[object Object]';
 }

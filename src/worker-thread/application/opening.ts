@@ -4,6 +4,7 @@
 // channel. The application gets a proxy that has the methods of a node.
 
 import { partitionIdsOf } from '../../cluster/partition-map.ts';
+import { fieldsOfMachines } from '../../node/added-fields.ts';
 import { closeStores } from '../../node/replica/machine-store/store-home.ts';
 import type { KommanderNode, NodeEvents } from '../../node/shared/api/node.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
@@ -33,7 +34,7 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
   const events = eventHub(logger);
   for (const [name, listener] of Object.entries(settings.listeners))
     events.on(name as keyof NodeEvents, listener as never);
-  const thread = new Thread(options);
+  const thread = new Thread(options, fieldsOfMachines(settings));
   const { channel } = thread;
   const machines = new Machines(settings, events, {
     shared: new SharedMachines(logger, (ids) => channel.tell('machineShared', ids)),

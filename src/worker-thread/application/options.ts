@@ -22,7 +22,7 @@ const builtIn = { wal: 'durableWal()', transport: 'socketTransport()' } as const
 const depthMax = 16;
 
 /** @throws INVALID_OPTION */
-export function sentOptions(channel: ChannelToThread, options: NodeOptions): SentOptions {
+export function sentOptions(channel: ChannelToThread, options: NodeOptions): Omit<SentOptions, 'initialFields'> {
   const {
     wal,
     transport,

@@ -19,6 +19,7 @@ import type {
   Methods,
   ThreadHandlers,
   ThreadStart,
+  SentOptions,
   TraceStep,
 } from '../protocol.ts';
 import { sentOptions } from './options.ts';
@@ -48,7 +49,7 @@ export class Thread {
   #lastSignalId = 0;
 
   /** @throws INVALID_OPTION, MISSING_DEPENDENCY, THREAD_FAILED */
-  constructor(given: NodeOptions) {
+  constructor(given: NodeOptions, initialFields: SentOptions['initialFields']) {
     const program = threadProgram({
       callerUrl: import.meta.url,
       caller: 'worker-thread/application/thread',
@@ -63,7 +64,7 @@ export class Thread {
         end,
         leaderNews: this.leaderNews,
         timeOffsetMs: this.timeOffsetMs,
-        options: sentOptions(this.channel, given),
+        options: { ...sentOptions(this.channel, given), initialFields },
       };
       this.#worker = new Worker(program, {
         name: `kommander ${given.nodeId}`,

@@ -64,6 +64,8 @@ export const metaKeys = {
   recoveredStore: 'recovered-store-',
   /** The sets of machines that the cluster has run (`replica/images.ts`). */
   images: 'images',
+  /** The fields that `initial` has had in each version of a service (`added-fields.ts`). */
+  initialFields: 'initial-fields',
   /** How old the entries of the session tables are (`sessions/ages.ts`). */
   sessionAges: 'session-ages',
   /** Present once a log of this node has had the entry `expireOwn` (`peers/releases.ts`). */
