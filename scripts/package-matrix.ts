@@ -29,8 +29,7 @@ const pnpmVersion = '12.31.0';
 const parts = ['readme', 'guides', 'example', 'pnpm', 'start'];
 
 const given = process.argv.slice(2);
-const chosen =
-  given.length > 0 ? given : [...nodeVersions, ...Object.keys(toolVersions), ...parts];
+const chosen = given.length > 0 ? given : [...nodeVersions, ...Object.keys(toolVersions), ...parts];
 const nodes = chosen
   .filter((word) => !Object.hasOwn(toolVersions, word) && !parts.includes(word))
   .map((version) => installedCommand('node', version));

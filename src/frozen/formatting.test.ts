@@ -14,7 +14,7 @@ test('comments and what a formatter changes leave the hash as it is', () => {
     ['const f = x => x\nf(1)', 'const f = (x) => x;\nf(1);'],
     ['if (a) { return }', 'if (a) {\n  return;\n}'],
     ['for (let a = 0; a < 1; a++) { f(a) }', 'for(let a=0;a<1;a++){f(a);}'],
-    ['/[`\'/]/.test(a) // one', '/[`\'/]/.test( a ) // other'],
+    ["/[`'/]/.test(a) // one", "/[`'/]/.test( a ) // other"],
     [`\`a${dollar}{f({b})}c\` + d`, `\`a${dollar}{ f({ b }) }c\`+d // e`],
     ['a / b / c', 'a/b/c'],
   ] as const)

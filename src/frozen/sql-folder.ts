@@ -43,13 +43,18 @@ const downEnding = /[-_](?:down|undo|rollback|revert)\.sql$/i;
  * @param formOf the form in which two texts are compared
  * @throws the errors of the file system, and of a journal that is damaged or lacks a file
  */
-export function differenceOf(folder: string, frozen: readonly Migration[], formOf: (sql: string) => string = (sql) => sql): Difference {
+export function differenceOf(
+  folder: string,
+  frozen: readonly Migration[],
+  formOf: (sql: string) => string = (sql) => sql,
+): Difference {
   const frozenNames = new Set(frozen.map(({ name }) => name));
   const files = new Map(filesIn(folder, frozenNames).map((file) => [file.name, file]));
   const changed: Migration[] = [];
   const missing: Migration[] = [];
   for (const migration of frozen) {
-    const isSame = ({ sql, text }: SqlFile): boolean => [sql, text].some((each) => each === migration.sql || formOf(each) === formOf(migration.sql));
+    const isSame = ({ sql, text }: SqlFile): boolean =>
+      [sql, text].some((each) => each === migration.sql || formOf(each) === formOf(migration.sql));
     // `drizzle-kit up` moves each file into a folder, and people renumber files after a merge.
     const isMoved = (file: SqlFile): boolean => !frozenNames.has(file.name) && isSame(file);
     const file = files.get(migration.name) ?? [...files.values()].find(isMoved);

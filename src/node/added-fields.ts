@@ -64,7 +64,10 @@ export function checkedFieldsMetadata(
   // A machine without partitions has no state.
   const stored = (all ?? []).filter(({ machine }) => !machine || map.machines.includes(machine));
   const storedNames = new Map(stored.map((each) => [keyOf(each, each.version), each.names]));
-  const hasSnapshots = partitions.some(({ partitionId, base }) => partitionId > 0 && baseDescriptor(partitionId, base)?.stored !== undefined);
+  const hasSnapshots = partitions.some(
+    ({ partitionId, base }) =>
+      partitionId > 0 && baseDescriptor(partitionId, base)?.stored !== undefined,
+  );
   const isOnlyInLog = !hasSnapshots && roster.members.length === 1 && !settings.backup;
   const present = fieldsOfMachines(settings).map((object) => {
     const known =

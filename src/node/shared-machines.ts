@@ -1,11 +1,10 @@
-// Notices one state machine that a factory returns for several partitions. Each snapshot then has
-// the entries of all of them, and each `restore` replaces them all, so a restart loses or repeats
-// acknowledged writes. It is not refused, because the state may lie outside the object.
+// Refuses one state machine that a factory returns for several partitions. Each snapshot would have
+// the entries of all of them, and each `restore` would replace them all, so a restart would lose or
+// repeat acknowledged writes.
 
-import type { Observer } from '../ports/observer.ts';
+import { invalidOption } from '../base/errors.ts';
 import type { StateMachine } from '../ports/state-machine.ts';
 import type { PartitionId } from '../ports/wal.ts';
-import { sharedMachineAdvice } from './api/index.ts';
 
 interface Claim {
   readonly partitionId: PartitionId;
@@ -16,31 +15,30 @@ export class SharedMachines {
   readonly #claimsByMachine = new WeakMap<StateMachine, Claim>();
   /** A machine that was only made for inspection loses its claim if another takes its id. */
   readonly #claims = new Map<PartitionId, Claim>();
-  readonly #logger: Observer;
-  readonly #onShared: (partitionIds: readonly PartitionId[]) => void;
-  #hasLogged = false;
+  readonly #isInUse: (partitionId: PartitionId) => boolean;
 
-  constructor(logger: Observer, onShared: (partitionIds: readonly PartitionId[]) => void) {
-    this.#logger = logger;
-    this.#onShared = onShared;
+  /** @param isInUse false once a partition is gone, so that its machine may serve another */
+  constructor(isInUse: (partitionId: PartitionId) => boolean) {
+    this.#isInUse = isInUse;
   }
 
-  /** Called with everything that a factory returns. */
-  note(partitionId: PartitionId, machine: StateMachine | undefined): void {
+  /**
+   * Called with everything that a factory returns.
+   * @throws INVALID_OPTION another partition has this machine
+   */
+  claim(partitionId: PartitionId, machine: StateMachine | undefined, option: string): void {
     this.#claims.delete(partitionId);
     // Without snapshots, one object may serve all partitions, because each entry names its own.
     if (machine?.snapshot === undefined) return;
     const earlier = this.#claimsByMachine.get(machine);
+    const isCurrent = earlier !== undefined && this.#claims.get(earlier.partitionId) === earlier;
+    if (isCurrent && this.#isInUse(earlier.partitionId))
+      throw invalidOption(
+        option,
+        `returned the same object with snapshot() for partitions ${earlier.partitionId} and ${partitionId}, so a restart would lose or repeat writes. Let it make a new object, with a state of its own, at every call. Nothing stored was changed. If the program has run like this before, its snapshots mix the partitions: to read and save the state as it was, copy the data directory, and start once with () => new Proxy(machine, {})`,
+      );
     const claim = { partitionId };
-    const isShared = earlier !== undefined && this.#claims.get(earlier.partitionId) === earlier;
     this.#claims.set(partitionId, claim);
-    if (!isShared) return void this.#claimsByMachine.set(machine, claim);
-    const partitionIds = [earlier.partitionId, partitionId];
-    this.#onShared(partitionIds);
-    if (this.#hasLogged) return;
-    this.#hasLogged = true;
-    const reason = 'these partitions have got the same object as their state machine';
-    const fields = { partitionIds, reason, advice: sharedMachineAdvice };
-    this.#logger({ level: 'error', name: 'machine-shared', fields });
+    this.#claimsByMachine.set(machine, claim);
   }
 }

@@ -66,7 +66,7 @@ function placesOf({ wal, stateDirectory, backup }: NodeOptions, data: unknown): 
   return places;
 }
 
-/** The build folder that has the files of `path`: a link or a volume may lead into or out of one. */
+/** The build folder that has the files of `path`. Links and volumes may lead in or out. */
 function buildFolderOf(path: string): string | undefined {
   try {
     const real = realPathOf(path);

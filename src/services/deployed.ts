@@ -40,7 +40,11 @@ export function deployedOf(machine: unknown): Deployed | undefined {
  *
  * @throws INVALID_OPTION the source has an edit, a command or a query that was not frozen
  */
-export function checkFrozen(name: string, source: AnyDefinition, { definition: frozen, editedFiles }: Deployed): void {
+export function checkFrozen(
+  name: string,
+  source: AnyDefinition,
+  { definition: frozen, editedFiles }: Deployed,
+): void {
   for (const kind of ['commands', 'queries'] as const) {
     const added = Object.keys(source[kind] ?? {}).find(
       (each) => !Object.hasOwn(frozen[kind] ?? {}, each),

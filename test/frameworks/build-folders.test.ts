@@ -18,9 +18,12 @@ function newProject(t: TestContext) {
   /** The option `http` is wrong, and is checked next, so no node need be opened. */
   async function refusedOption(options: Partial<StartOptions>): Promise<unknown> {
     const all = { data: at('data'), logger() {}, http: { path: 'wrong' }, ...options };
-    const error = await openNode(all).then(() => assert.fail('opened'), (each: Error) => each);
-    const { details } = error as Error & { readonly details: { readonly option: string } };
-    return error.message.includes('the next build deletes') ? details.option : undefined;
+    const error = await openNode(all).then(
+      () => assert.fail('opened'),
+      (each: unknown) => each,
+    );
+    const { details, message } = error as Error & { readonly details: { readonly option: string } };
+    return message.includes('the next build deletes') ? details.option : undefined;
   }
   return { root, at, refusedOption };
 }
@@ -64,7 +67,8 @@ for (const kind of ['a file system', 'a folder of the same device'])
     const volume = at('dist/a volume');
     for (const path of [volume, at('kept')]) mkdirSync(path);
     const source = kind === 'a file system' ? ['-t', 'tmpfs', 'tmpfs'] : ['--bind', at('kept')];
-    if (spawnSync('mount', [...source, volume]).status !== 0) return t.skip('nothing can be mounted');
+    if (spawnSync('mount', [...source, volume]).status !== 0)
+      return t.skip('nothing can be mounted');
     try {
       for (const data of [volume, join(volume, 'a')])
         assert.equal(await refusedOption({ data }), undefined);

@@ -126,14 +126,22 @@ test("a compiler's output is not taken for an edited source, and the frozen code
   assert.equal(await starter(t, deployedNode)(project, adding(1)), 1);
 });
 
-for (const [kind, options] of [['deployed', deployedNode], ['development', {}]] as const)
+for (const [kind, options] of [
+  ['deployed', deployedNode],
+  ['development', {}],
+] as const)
   test(`on a ${kind} node, a new field needs a build after the first`, async (t) => {
     const start = starter(t, options);
     const project = new Project(t, counter);
     const unfrozen = project.copy();
-    unfrozen.edit('shop.ts', importOf('versions', 'shop.versions/index.js'), 'const versions = {};');
+    unfrozen.edit(
+      'shop.ts',
+      importOf('versions', 'shop.versions/index.js'),
+      'const versions = {};',
+    );
     assert.equal(await start(unfrozen, adding(1)), 1);
-    const grow = (each: Project): void => each.edit('shop.ts', 'total: 0,', 'total: 0, refunds: 0,');
+    const grow = (each: Project): void =>
+      each.edit('shop.ts', 'total: 0,', 'total: 0, refunds: 0,');
     const hasty = project.copy();
     grow(hasty);
     await hasty.freeze();
@@ -187,7 +195,9 @@ test('a development node and a test cluster run the source, but a node with a ba
   await project.freeze();
   project.edit('step.ts', '1', '7');
   assert.equal(await starter(t, {})(project, adding(1)), 7);
-  assert.ok(await starter(t, {})(project, async (_, __, names) => names.includes('edit-not-frozen')));
+  assert.ok(
+    await starter(t, {})(project, async (_, __, names) => names.includes('edit-not-frozen')),
+  );
   const withBackup = starter(t, { backup: { to: temporaryDirectory(t) } });
   await assert.rejects(withBackup(project, adding(1)), /they are not frozen/);
   const { shop } = await project.deployed();

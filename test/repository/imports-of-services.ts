@@ -134,7 +134,6 @@ export const importsOfServices: Readonly<Record<string, readonly string[]>> = {
   'node/shared/frozen-machines': [
     'services/definition',
     'services/deployed',
-    'services/health',
     'services/service/versions',
   ],
   'node/shared/options': ['services/instance'],

@@ -91,7 +91,9 @@ export async function bundleOf(esbuild: Esbuild, service: Service): Promise<Bund
   sources.sort(([one], [other]) => (one < other ? -1 : 1));
   const tokenHashes = sources
     .filter(([path]) => /\.(?:[cm]?[jt]s|json)$/.test(path))
-    .map(([path]) => [path, tokenHash(readFileSync(resolve(service.folder, path), 'utf8'))] as const);
+    .map(
+      ([path]) => [path, tokenHash(readFileSync(resolve(service.folder, path), 'utf8'))] as const,
+    );
   const { inputs } = must(Object.values(built.metafile.outputs)[0], 'a build has an output');
   const bundled = files.filter((path) => inputs[path]?.bytesInOutput);
   return {

@@ -17,7 +17,6 @@ export { noteIncident } from './diagnosis/incidents.ts';
 export { diagnosisMethods } from './diagnosis/methods.ts';
 export { withAdviceOnPort } from './diagnosis/port-advice.ts';
 export { noteRegistryFailure } from './diagnosis/registry-rules.ts';
-export { noteSharedMachine, sharedMachineAdvice } from './diagnosis/shared-machine-rules.ts';
 export { tickHealing } from './divergence/automatic-rebuild.ts';
 export { verify } from './divergence/comparison-on-demand.ts';
 export { tickLostStores } from './divergence/lost-stores.ts';

@@ -11,7 +11,6 @@ import type { NodeOptions } from '../../node/shared/api/options.ts';
 import { eventHub } from '../../node/shared/events.ts';
 import { Life } from '../../node/shared/life.ts';
 import { checkOptions } from '../../node/shared/options.ts';
-import { SharedMachines } from '../../node/shared-machines.ts';
 import type { ApplicationHandlers } from '../protocol.ts';
 import { redirectAdapters } from './adapters.ts';
 import { Machines } from './machines.ts';
@@ -37,7 +36,6 @@ export async function openInWorker(options: NodeOptions): Promise<KommanderNode>
   const thread = new Thread(options, fieldsOfMachines(settings));
   const { channel } = thread;
   const machines = new Machines(settings, events, {
-    shared: new SharedMachines(logger, (ids) => channel.tell('machineShared', ids)),
     onBug: (bug) => channel.tell('applyBug', bug),
     onIncident: (incident) => channel.tell('incident', incident),
   });

@@ -22,7 +22,10 @@ const builtIn = { wal: 'durableWal()', transport: 'socketTransport()' } as const
 const depthMax = 16;
 
 /** @throws INVALID_OPTION */
-export function sentOptions(channel: ChannelToThread, options: NodeOptions): Omit<SentOptions, 'initialFields'> {
+export function sentOptions(
+  channel: ChannelToThread,
+  options: NodeOptions,
+): Omit<SentOptions, 'initialFields'> {
   const {
     wal,
     transport,

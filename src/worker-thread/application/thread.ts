@@ -17,9 +17,9 @@ import { type CallbackId, Channel, channelEnds, sharedCounters } from '../channe
 import type {
   ChannelToThread,
   Methods,
+  SentOptions,
   ThreadHandlers,
   ThreadStart,
-  SentOptions,
   TraceStep,
 } from '../protocol.ts';
 import { sentOptions } from './options.ts';

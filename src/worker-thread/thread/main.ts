@@ -9,7 +9,6 @@ import { must } from '../../base/assert.ts';
 import { invalidOption } from '../../base/errors.ts';
 import { noteBug } from '../../node/api/diagnosis/bugs.ts';
 import { noteIncident } from '../../node/api/diagnosis/incidents.ts';
-import { noteSharedMachine } from '../../node/api/diagnosis/shared-machine-rules.ts';
 import type { Layers } from '../../node/layers.ts';
 import { nodeOf } from '../../node/node.ts';
 import { openLayers } from '../../node/opening.ts';
@@ -21,7 +20,7 @@ import type { BackupOptions } from '../../ports/backup-store.ts';
 import type { DiscoveredNode, Discovery } from '../../ports/discovery.ts';
 import type { Observer } from '../../ports/observer.ts';
 import type { Transport } from '../../ports/transport.ts';
-import type { PartitionId, Wal } from '../../ports/wal.ts';
+import type { Wal } from '../../ports/wal.ts';
 import { Channel } from '../channel.ts';
 import type {
   AdapterName,
@@ -49,7 +48,6 @@ type Early =
   | 'applyBug'
   | 'entryFailed'
   | 'incident'
-  | 'machineShared'
   | 'storeTrouble';
 
 const { end, leaderNews, timeOffsetMs, options } = workerData as ThreadStart;
@@ -80,9 +78,6 @@ async function open(): Promise<Picture> {
     transport: await adapterOf<Transport>('transport'),
   };
   await standIns.gauge.refresh();
-  // The first machines are made while the layers are built.
-  const sharingIds: PartitionId[] = [];
-  channel.serve<'machineShared'>({ machineShared: (ids) => void sharingIds.push(...ids) });
   const layers = await openLayers(
     {
       ...options.plain,
@@ -101,9 +96,7 @@ async function open(): Promise<Picture> {
       for (const name of options.eventNames) notices.listen(built, name, true);
       standIns.attach(built);
       built.lifecycle.attach({ stop: () => channel.tell('stopped') });
-      noteSharedMachine(built.api, sharingIds);
-      channel.serve<'applyBug' | 'entryFailed' | 'incident' | 'machineShared' | 'storeTrouble'>({
-        machineShared: (ids) => noteSharedMachine(built.api, ids),
+      channel.serve<'applyBug' | 'entryFailed' | 'incident' | 'storeTrouble'>({
         incident: (incident) => noteIncident(built.api, incident),
         entryFailed: (partitionId, index) => built.events.onEntryFailed?.({ partitionId, index }),
         applyBug: (bug) => noteBug(built.api, bug),

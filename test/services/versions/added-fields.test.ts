@@ -5,7 +5,12 @@
 import assert from 'node:assert/strict';
 import { cpSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
-import { defineMachine, type KommanderNode, openNode, type StartOptions } from '../../../src/index.ts';
+import {
+  defineMachine,
+  type KommanderNode,
+  openNode,
+  type StartOptions,
+} from '../../../src/index.ts';
 import { memoryNetwork } from '../../../src/transport/memory.ts';
 import { durableWal } from '../../../src/wal/durable.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
@@ -54,7 +59,9 @@ async function crashedDirectory(t: TestContext): Promise<string> {
 
 async function storedIn(path: string): Promise<unknown> {
   const wal = durableWal({ path });
-  return await wal.open().finally(() => wal.close());
+  const contents = await wal.open();
+  await wal.close();
+  return contents;
 }
 
 for (const worker of [false, true])

@@ -106,7 +106,7 @@ export interface VoterOptions {
 }
 
 export interface NodeNotes {
-  /** The partitions whose state machine is an object that another partition has got too. */
+  /** Only release 0.12.0 fills and reads this, but it has its place on the wire. */
   readonly sharingIds: readonly PartitionId[];
   readonly stranded: readonly StrandedReport[];
 }

@@ -44,6 +44,5 @@ export async function freshNotes(api: Api): Promise<NodeNotes> {
 }
 
 export function nodeNotes(api: Api): NodeNotes {
-  const sharingIds = [...api.history.sharingIds].filter((id) => api.cluster.map.entries.has(id));
-  return { sharingIds, stranded: strandedReports(api) };
+  return { sharingIds: [], stranded: strandedReports(api) };
 }

@@ -29,7 +29,6 @@ import { partitionFindings } from './partition-rules.ts';
 import { registryFindings } from './registry-rules.ts';
 import { withRuntimes } from './runtime-rules.ts';
 import { serviceFindings } from './service-rules.ts';
-import { sharedMachineFindings } from './shared-machine-rules.ts';
 import { differingOptionFindings, withStandbyAdvice } from './standby-rules.ts';
 import { stateFindings } from './state-rules.ts';
 import { storeFindings } from './store-rules.ts';
@@ -80,7 +79,6 @@ export function uncappedFindingsOf(facts: Facts): Finding[] {
     ].map((finding) => withMachines(facts.machines?.map, withRuntimes(facts, finding))),
     ...serviceFindings(facts),
     ...incidentFindings(facts),
-    ...sharedMachineFindings(facts),
     ...strandedFindings(facts),
     ...unplacedFindings(facts),
     ...rollbackFindings(facts),

@@ -77,8 +77,6 @@ export interface History {
   /** In the order of their last reports. */
   readonly incidents: Map<string, IncidentHistory>;
   readonly services: Map<PartitionId, ServiceHistory>;
-  /** @see NodeNotes */
-  readonly sharingIds: Set<PartitionId>;
 }
 
 export function newHistory(startedAtMs: number): History {
@@ -97,6 +95,5 @@ export function newHistory(startedAtMs: number): History {
     bugs: new Map(),
     incidents: new Map(),
     services: new Map(),
-    sharingIds: new Set(),
   };
 }

@@ -14,6 +14,7 @@
 import { encode, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { partitionBusy, partitionRefused } from '../../../cluster/map-commands.ts';
 import { type RangeStep, rangeStepCodec } from '../../../cluster/map-format.ts';
+import { partitionsOfSpace, spaceOf } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
@@ -98,7 +99,7 @@ export const replicaTopic: Topic<PartitionId, ReplicaFacts | undefined, Control>
   isReadOnly: true,
   request: whole,
   response: optional(record<ReplicaFacts>({ storedVersion: whole, missingMethods: text })),
-  answer(control, partitionId) {
+  async answer(control, partitionId) {
     const partition = control.replicas.partitions.get(partitionId);
     if (partition === undefined) return undefined;
     // A split ends once a majority of its target's voters report the new version. It must not end
@@ -107,10 +108,25 @@ export const replicaTopic: Topic<PartitionId, ReplicaFacts | undefined, Control>
     const canBeAbandoned = awaitsSource(control.replicas, partition);
     return {
       storedVersion: canBeAbandoned ? 0 : recoverableRangeVersion(control.replicas, partition),
-      missingMethods: missingForRanges(partition),
+      missingMethods: missingForRanges(partition) || (await missingForSecond(control, partitionId)),
     };
   },
 };
+
+/**
+ * What this node's factory lacks for the first split of a machine. The caller may run other code,
+ * and a replica whose target cannot be created would stop at the split.
+ */
+async function missingForSecond(control: Control, partitionId: PartitionId): Promise<string> {
+  const { map } = control.cluster;
+  const space = spaceOf(map, partitionId);
+  if (space === undefined || map.changes.length > 0) return '';
+  if (partitionsOfSpace(map, space).length > 1) return '';
+  return await control.checkNextMachine(partitionId).then(
+    () => '',
+    () => 'a valid new object for each partition',
+  );
+}
 
 /**
  * Asks a node why its state of a partition must not be split; undefined if it may be. The node asks

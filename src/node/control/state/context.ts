@@ -2,6 +2,7 @@
 
 import type { KommanderError } from '../../../base/errors.ts';
 import type { SystemState } from '../../../cluster/system-state.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
 import type { Peers } from '../../peers/index.ts';
 import type { Replicas } from '../../replica/index.ts';
 import type { Cluster, Shared } from '../../shared/index.ts';
@@ -42,6 +43,11 @@ export interface Control extends Shared {
   readonly refuseNode: (error: KommanderError) => void;
   /** Whether one of the `machines` has the methods for splits. @throws what its function throws */
   readonly canSplit: (name: string) => Promise<boolean>;
+  /**
+   * Tries this node's factory for the next partition, which is split off `sourceId` or has no keys.
+   * @throws INVALID_OPTION its machine is not valid, or serves another partition
+   */
+  readonly checkNextMachine: (sourceId: PartitionId | undefined) => Promise<void>;
 }
 
 export function newControl(
@@ -49,7 +55,8 @@ export function newControl(
   {
     ownStart,
     ...given
-  }: Pick<Control, 'peers' | 'replicas' | 'refuseNode' | 'canSplit'> & Pick<Gossip, 'ownStart'>,
+  }: Pick<Control, 'peers' | 'replicas' | 'refuseNode' | 'canSplit' | 'checkNextMachine'> &
+    Pick<Gossip, 'ownStart'>,
 ): Control {
   return {
     ...shared,

@@ -1,0 +1,161 @@
+// One object with snapshots that serves several partitions is refused before it can lose a write,
+// and nothing else is taken for that mistake.
+
+import assert from 'node:assert/strict';
+import { type TestContext, test } from 'node:test';
+import { openNode, type StartOptions, type StateMachine } from '../../../src/index.ts';
+import { durableWal } from '../../../src/wal/durable.ts';
+import { nodeCluster } from '../../support/node-cluster.ts';
+import { temporaryDirectory } from '../../support/temporary-directory.ts';
+import { until } from '../../support/until.ts';
+
+const withSnapshots = (): StateMachine => ({
+  apply() {},
+  snapshot: () => new Uint8Array(1),
+  async restore() {},
+});
+const withRanges = (): StateMachine => ({
+  ...withSnapshots(),
+  snapshotRange: () => new Uint8Array(1),
+  async restoreRange() {},
+});
+const withStore = (): StateMachine => ({
+  ...withSnapshots(),
+  openReplicaStore() {},
+  closeReplicaStore() {},
+  appliedIndex: () => 0,
+});
+const always = (machine: StateMachine) => () => machine;
+
+const refusal = { code: 'INVALID_OPTION', message: /returned the same object with snapshot\(\)/ };
+
+function open(t: TestContext, options: Partial<StartOptions>) {
+  return openNode({
+    data: options.data ?? temporaryDirectory(t),
+    tickMs: 10,
+    logger() {},
+    ...options,
+  });
+}
+
+async function storedIn(path: string) {
+  const wal = durableWal({ path });
+  const contents = await wal.open();
+  await wal.close();
+  return contents;
+}
+
+for (const worker of [false, true]) {
+  for (const make of [withSnapshots, withStore])
+    test(`one object for three partitions is refused, and the directory stays new (${make.name}, worker: ${worker}) (slow)`, async (t) => {
+      const options = { worker, data: temporaryDirectory(t), stateMachine: always(make()) };
+      await assert.rejects(open(t, { ...options, partitions: 3 }), refusal);
+      const { meta, partitions } = await storedIn(options.data);
+      assert.deepEqual([meta.size, partitions], [0, []]);
+      await using node = await open(t, { ...options, partitions: 1 });
+      await node.replicate(1, 'write', '');
+    });
+
+  test(`a split and a new partition are refused before they begin (worker: ${worker}) (slow)`, async (t) => {
+    await using node = await open(t, { worker, stateMachine: always(withRanges()) });
+    await node.waitForReady();
+    const map = node.partitionMap();
+    await assert.rejects(node.splitPartition(1, { plan: true }), refusal);
+    await assert.rejects(node.splitPartition(1), refusal);
+    await assert.rejects(node.createPartition(), refusal);
+    assert.deepEqual(node.partitionMap(), map);
+    await node.replicate(1, 'write', '');
+  });
+
+  test(`a name whose partitions would share an object gets none (worker: ${worker}) (slow)`, async (t) => {
+    const machines = { all: always(withRanges()) };
+    await using node = await open(t, { worker, partitions: 2, machines });
+    await until(async () => {
+      const { findings } = await node.explain();
+      const finding = findings.find(({ cause }) => cause === 'machine-not-placed');
+      return refusal.message.test(JSON.stringify(finding ?? {}));
+    }, 20);
+    assert.ok(node.partitionMap().partitions.every(({ machine }) => machine === undefined));
+  });
+
+  test(`new objects, one without snapshots, and one for each name are correct (worker: ${worker}) (slow)`, async (t) => {
+    // Each named machine is first made for inspection, with an id that it may not get.
+    const machines = {
+      one: always(withSnapshots()),
+      two: always(withSnapshots()),
+      many: withRanges,
+    };
+    const stateMachine = always({ apply() {} });
+    await using node = await open(t, { worker, partitions: 2, stateMachine, machines });
+    await until(() => node.partitionIds().length === 7);
+    await node.createPartition();
+    for (const id of node.partitionIds().slice(1)) await node.replicate(id, 'write', '');
+  });
+
+  test(`the factory is called once for each partition (worker: ${worker}) (slow)`, async (t) => {
+    const ids: number[] = [];
+    const stateMachine = (id: number): StateMachine => {
+      ids.push(id);
+      return withRanges();
+    };
+    await using node = await open(t, { worker, stateMachine });
+    await node.splitPartition(1, { plan: true });
+    await node.splitPartition(1);
+    await node.createPartition();
+    assert.deepEqual(ids, [1, 2, 3]);
+  });
+}
+
+test('a program that has run with one object is refused, and gets its state back (slow)', async (t) => {
+  /** Keeps the partition of each entry as its key, and counts the entries of each. */
+  class Counts implements StateMachine {
+    byPartition: Record<number, number> = {};
+    apply: StateMachine['apply'] = (entries) => {
+      for (const { partitionId: id } of entries)
+        this.byPartition[id] = (this.byPartition[id] ?? 0) + 1;
+    };
+    snapshot = (): Uint8Array => Buffer.from(JSON.stringify(this.byPartition));
+    restore: NonNullable<StateMachine['restore']> = async (data) => {
+      this.byPartition = JSON.parse(Buffer.from(await data.bytes()).toString()) as never;
+    };
+  }
+  const options = { data: temporaryDirectory(t), partitions: 2 };
+  const asBefore = (machine: Counts) => ({
+    ...options,
+    stateMachine: () => new Proxy(machine, {}),
+  });
+  {
+    await using node = await open(t, asBefore(new Counts()));
+    for (const id of [1, 1, 2]) await node.replicate(id, 'count', '');
+    for (const id of [1, 2]) await node.checkpoint(id);
+    await node.replicate(2, 'count', '');
+  }
+  const before = await storedIn(options.data);
+  await assert.rejects(open(t, { ...options, stateMachine: always(new Counts()) }), refusal);
+  assert.deepEqual(await storedIn(options.data), before);
+  const shared = new Counts();
+  await (await open(t, asBefore(shared))).close();
+  assert.deepEqual(shared.byPartition, { 1: 2, 2: 2 });
+  const own = [new Counts(), new Counts()] as const;
+  await (await open(t, { ...options, stateMachine: (id) => own[id === 1 ? 0 : 1] })).close();
+  assert.deepEqual([own[0].byPartition[1], own[1].byPartition[2]], [2, 2]);
+});
+
+test("a peer's split is refused, and its new partition stops only that replica of the mistaken node", async () => {
+  const shared = withRanges();
+  const machine = (nodeId: string) => (nodeId === 'c' ? shared : withRanges());
+  await using cluster = nodeCluster({ machine });
+  await cluster.openAll();
+  await cluster.leader();
+  await assert.rejects(cluster.drive(cluster.node('a').splitPartition(1)), {
+    code: 'PARTITION_REFUSED',
+    message: /new object for each partition, which "c" lacks/,
+  });
+  await cluster.drive(cluster.node('a').createPartition());
+  await cluster.drive(cluster.node('a').replicate(2, 'write', ''));
+  await cluster.drive(cluster.node('c').replicate(1, 'write', ''));
+  const { findings } = await cluster.drive(cluster.node('c').explain());
+  const stopped = findings.find(({ cause }) => cause === 'replica-stopped');
+  assert.deepEqual(stopped?.partitionIds, [2]);
+  assert.match(JSON.stringify(stopped), refusal.message);
+});
