@@ -57,7 +57,7 @@ for (const worker of [false, true]) {
     });
 
   test(`a split and a new partition are refused before they begin (worker: ${worker}) (slow)`, async (t) => {
-    await using node = await open(t, { worker, stateMachine: always(withRanges()) });
+    await using node = await open(t, { worker, tickMs: 1_000, stateMachine: always(withRanges()) });
     await node.waitForReady();
     const map = node.partitionMap();
     await assert.rejects(node.splitPartition(1, { plan: true }), refusal);
