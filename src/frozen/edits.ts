@@ -23,31 +23,53 @@ const compilerMark = /["']__esModule["']|^\/\/# sourceMappingURL=/m;
  *
  * @param url of the file `index.js` in the folder of the versions
  */
-export function editedFiles(url: string | undefined, record: Frozen): string[] {
-  if (url?.startsWith('file:') !== true) return [];
-  const folder = dirname(fileURLToPath(url));
-  if (!basename(folder).endsWith('.versions')) return [];
-  const textOf = (path: string): string | undefined =>
-    ifReadable(() => readFileSync(resolve(folder, path), 'utf8'));
-  const moduleText = textOf(record.module);
-  if (moduleText === undefined || compilerMark.test(moduleText)) return [];
-  const differs = (path: string, hashOf: (text: string) => string, frozen?: string): boolean => {
-    const text = textOf(path);
-    return text !== undefined && hashOf(text) !== frozen;
-  };
-  const sources = Object.entries(record.sources).flatMap(([path, frozen]) =>
-    differs(path, textHash, frozen) && differs(path, tokenHash, record.tokenHashes?.[path])
-      ? path
-      : [],
-  );
-  const bundles = record.versions.flatMap(({ number, hashes }) =>
-    differs(bundleName(number), exactHash, hashes.file) ? bundleName(number) : [],
-  );
-  const paths = [...sources, ...editedMigrations(folder, record), ...bundles];
+export function editedFiles(url: string | undefined, record: Omit<Frozen, 'versions'>): string[] {
+  const folder = folderWithSources(url, record);
+  if (folder === undefined) return [];
+  const sources = Object.entries(record.sources).flatMap(([path, frozen]) => {
+    const text = textAt(folder, path);
+    const isSame =
+      text === undefined ||
+      textHash(text) === frozen ||
+      tokenHash(text) === record.tokenHashes?.[path];
+    return isSame ? [] : path;
+  });
+  const paths = [...sources, ...editedMigrations(folder, record)];
   return paths.map((path) => relative('.', resolve(folder, path)));
 }
 
-function editedMigrations(folder: string, record: Frozen): string[] {
+/**
+ * As `editedFiles`, for the bundles of release 0.5.0. The node runs these files as they are, and
+ * cannot tell a formatter's work in them from an edit.
+ */
+export function editedBundles(
+  url: string | undefined,
+  record: Pick<Frozen, 'module' | 'versions'>,
+): string[] {
+  const folder = folderWithSources(url, record);
+  if (folder === undefined) return [];
+  return record.versions.flatMap(({ number, hashes }) => {
+    const text = textAt(folder, bundleName(number));
+    const isSame = text === undefined || exactHash(text) === hashes.file;
+    return isSame ? [] : relative('.', resolve(folder, bundleName(number)));
+  });
+}
+
+function folderWithSources(
+  url: string | undefined,
+  { module }: Pick<Frozen, 'module'>,
+): string | undefined {
+  if (url?.startsWith('file:') !== true) return undefined;
+  const folder = dirname(fileURLToPath(url));
+  const text = basename(folder).endsWith('.versions') ? textAt(folder, module) : undefined;
+  return text === undefined || compilerMark.test(text) ? undefined : folder;
+}
+
+function textAt(folder: string, path: string): string | undefined {
+  return ifReadable(() => readFileSync(resolve(folder, path), 'utf8'));
+}
+
+function editedMigrations(folder: string, record: Omit<Frozen, 'versions'>): string[] {
   const { migrationsFolder } = record;
   if (migrationsFolder === undefined) return [];
   const found = ifReadable(() =>

@@ -11,7 +11,7 @@ import { labelledCommands } from '../services/service/message-addresses.ts';
 import { buildsFormat } from './builds/format.ts';
 import { type BuildsFolder, openBuilds } from './builds/open-versions.ts';
 import { chainOf, type Defined, define, draftOf, type VersionParts } from './chain.ts';
-import { editedFiles } from './edits.ts';
+import { editedBundles, editedFiles } from './edits.ts';
 import { joinedSql, recordFormat } from './record.ts';
 
 /**
@@ -50,7 +50,11 @@ export function openVersions(
   // draft (the source as it is now), with the frozen machine attached under `deployedKey`.
   const _define = (sourceDefinition: AnyDefinition): object => {
     const machine = define(draftOf(sourceDefinition, frozen));
-    const deployed = deployedOf(machine, frozen, editedFiles(url, record));
+    const deployed: Deployed = {
+      ...deployedOf(machine, frozen),
+      editedFiles: editedFiles(url, record),
+      editedBundles: editedBundles(url, record),
+    };
     return Object.assign(machine, { [deployedKey]: deployed });
   };
   return {
@@ -59,7 +63,10 @@ export function openVersions(
   };
 }
 
-function deployedOf(draft: Defined, frozen: AnyDefinition, edited: string[]): Deployed {
+function deployedOf(
+  draft: Defined,
+  frozen: AnyDefinition,
+): Pick<Deployed, 'definition' | 'create'> {
   // `authorize` is not replicated, and may use what the application has set up at its start. So it
   // is taken from the source, and not from the bundle.
   const { authorize = frozen.authorize } = draft.definition;
@@ -67,7 +74,6 @@ function deployedOf(draft: Defined, frozen: AnyDefinition, edited: string[]): De
   const create = machine as unknown as (partitionId: PartitionId) => StateMachine;
   return {
     definition: machine.definition,
-    editedFiles: edited,
     create(partitionId) {
       const replica = create(partitionId);
       // The application asks its node for the service by the value that it has defined, which is

@@ -21,6 +21,8 @@ export interface Deployed {
    * are present. A later update of the files does not concern the program that runs.
    */
   readonly editedFiles: readonly string[];
+  /** Likewise the bundles of release 0.5.0, which the node runs with their edits. */
+  readonly editedBundles: readonly string[];
 }
 
 /** A property of the result of `defineMachine`. All copies of the package share the key. */

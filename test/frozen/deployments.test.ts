@@ -12,7 +12,7 @@ import { openServer } from '../../src/server/serve/serve.ts';
 import { freePorts } from '../support/ports.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
-import { type AnyService, counter, importOf, Project, tables } from './project.ts';
+import { type AnyService, counter, importOf, Project, releasedProject, tables } from './project.ts';
 
 /** The copy of the package that the projects import. */
 const built: string = 'kommander';
@@ -104,6 +104,13 @@ test('a deployed node starts after edits of comments and formatting, but not wit
   assert.equal(await start(project, adding(1)), 1);
   project.write('sql/0001_age.sql', 'ALTER TABLE users ADD COLUMN age INTEGER;');
   await assert.rejects(start(project, adding(2)), /without the edits of .*0001_age\.sql/);
+});
+
+test('a node starts with a formatted bundle of release 0.5.0, and warns of it', async (t) => {
+  const project = releasedProject(t);
+  project.write('shop.versions/1.mjs', `${project.read('shop.versions/1.mjs')}\n`);
+  const warnings = await starter(t, deployedNode)(project, async (_, __, names) => names);
+  assert.ok(warnings.includes('edit-not-frozen'));
 });
 
 test('files that change after the program has loaded its service do not count', async (t) => {

@@ -9,7 +9,7 @@ import { invalidOption } from '../../base/errors.ts';
 import type { AnyDefinition } from '../../services/definition.ts';
 import { type Deployed, deployedKey } from '../../services/deployed.ts';
 import { chainOf, type Defined, define, type VersionParts } from '../chain.ts';
-import { editedFiles } from '../edits.ts';
+import { editedBundles, editedFiles } from '../edits.ts';
 import { joinedSql } from '../record.ts';
 import { type BuildsFile, buildsIn, checksumOf, filesOf, headsIn } from './format.ts';
 import type { Image } from './library.ts';
@@ -38,18 +38,17 @@ export function openBuilds(folder: BuildsFolder): {
     throw invalidOption('version', 'is not known after a merge of branches; run kommander freeze');
   const image = imageOf(folder, head, requireOf(folder.modules));
   const files = filesOf(image.deployedBuild.build.migrations);
-  const findEdits = (): string[] =>
-    editedFiles(folder.url, {
-      ...head,
-      migrations: files,
-      versions: folder.numbered?.record.versions ?? [],
-    });
+  const record = { ...head, migrations: files, versions: folder.numbered?.record.versions ?? [] };
   const { definition } = new BuildVersions(image).newest;
   // `defineMachine` finds this function in the spread `versions`, and lets it make the service. The
   // result carries both the definition in the source and the frozen one, and the node chooses which
   // of them to run.
   const _define = (source: AnyDefinition): object => {
-    const deployed: Deployed = { definition, editedFiles: findEdits() };
+    const deployed: Deployed = {
+      definition,
+      editedFiles: editedFiles(folder.url, record),
+      editedBundles: editedBundles(folder.url, record),
+    };
     return Object.assign(machineOf(image, source), { [deployedKey]: deployed });
   };
   // The service as the latest earlier build in the folder has it, for the test of an upgrade.

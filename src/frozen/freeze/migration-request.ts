@@ -8,7 +8,7 @@ import type { MigrationRequest } from '../../ports/builds.ts';
 import { keysOf } from '../builds/definitions.ts';
 import { filesOf } from '../builds/format.ts';
 import { imageOf } from '../builds/open-versions.ts';
-import { editedFiles } from '../edits.ts';
+import { editedBundles, editedFiles } from '../edits.ts';
 import { storedIn } from './folder.ts';
 import { refusal, shown } from './refusal.ts';
 
@@ -35,9 +35,10 @@ export function migrationRequestIn(folder: string): MigrationRequest & {
     migrations: filesOf(build.migrations),
     versions: record?.versions ?? [],
   };
+  const url = pathToFileURL(join(folder, 'index.js')).href;
   return {
     build: build.id,
-    edits: editedFiles(pathToFileURL(join(folder, 'index.js')).href, origin),
+    edits: [...editedFiles(url, origin), ...editedBundles(url, origin)],
     migrations: build.migrations,
     keys: keys.map(([table, column]) => ({ table, column })),
   };
