@@ -10,6 +10,7 @@ export {
 } from '../base/errors.ts';
 export { isJson } from '../base/json-flaws.ts';
 export { onAbort } from '../base/on-abort.ts';
+export { ownOptions } from '../base/own-options.ts';
 export { type Parts, partOf } from '../base/parts.ts';
 export { waitUnless } from '../base/wait-unless.ts';
 export type { ReadOptions, WaitOptions } from '../ports/call-options.ts';

@@ -2,6 +2,7 @@
 // (`source.ts`) to the store of one first member (`first-member-store.ts`).
 
 import { invalidOption } from '../../base/errors.ts';
+import { ownOptions } from '../../base/own-options.ts';
 import { machineField } from '../../cluster/partition-map.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
 import { checkAttempt, originalIndex } from '../../node/shared/formats/gaps.ts';
@@ -103,7 +104,7 @@ export async function restoreObserved(
   observe: (source: RestoreSource) => RestoreSource,
 ): Promise<RestoreResult> {
   const members = checkMembers(options.members);
-  const { wal, nodeId, attempt = 1, readOnly: isReadOnly = false, ...rest } = options;
+  const { wal, nodeId, attempt = 1, readOnly: isReadOnly = false, ...rest } = ownOptions(options);
   const { directory, from, at, onProgress, ...others } = rest;
   if (typeof isReadOnly !== 'boolean') throw invalidOption('readOnly', 'must be true or false');
   checkAttempt(attempt);

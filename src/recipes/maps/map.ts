@@ -6,6 +6,7 @@ import {
   aborted,
   ask,
   type Context,
+  copyable,
   type RecipeWriteOptions,
   send,
   writeOptions,
@@ -99,15 +100,18 @@ export function mapOf<Value>(context: Context, name: string): ReplicatedMap<Valu
     get: async (key, options) => (await entry(key, options))?.value,
     entries: async ({ prefix = '', ...options } = {}) =>
       (await ask(context, list, { name, prefix }, options)).changes.map(entryOf<Value>),
-    set(key, value, { ifRevision, ttlMs, ...options } = {}) {
+    set(key, value, given = {}) {
+      const { ifRevision, ttlMs, ...options } = copyable(given);
       const write = { name, key, value, ifRevision };
       return ttlMs === undefined
         ? send(context, checkedSet, write, options)
         : send(context, { ...setExpiring, checkOptions: checkSet }, { ...write, ttlMs }, options);
     },
     keepAlive: (key, value, options) => keepAlive(context, { name, key, value }, options),
-    delete: (key, { ifRevision, ...options } = {}) =>
-      send(context, { ...remove, checkOptions }, { name, key, ifRevision }, options),
+    delete(key, given = {}) {
+      const { ifRevision, ...options } = copyable(given);
+      return send(context, { ...remove, checkOptions }, { name, key, ifRevision }, options);
+    },
     watch: (options) => watchMap(context, name, options),
   };
 }

@@ -8,7 +8,14 @@
 //   share it, which costs the replicas far less than one command each.
 
 import type { Context, RecipeWriteOptions } from '../calls/context.ts';
-import { ask, ignoreFailure, send, withStartTime, writeOptions } from '../calls/context.ts';
+import {
+  ask,
+  copyable,
+  ignoreFailure,
+  send,
+  withStartTime,
+  writeOptions,
+} from '../calls/context.ts';
 import { switched } from '../calls/version-check.ts';
 import { isJson, isKommanderError, partOf } from '../library.ts';
 import { anOption, optionsCheck } from '../operation.ts';
@@ -48,7 +55,14 @@ export async function pushJob(
   options?: PushOptions,
 ): Promise<number> {
   if (options !== undefined) checkOptions(options);
-  const { delayMs, uniqueId, attempts, backoff, backoffMs: givenMs, ...limits } = options ?? {};
+  const {
+    delayMs,
+    uniqueId,
+    attempts,
+    backoff,
+    backoffMs: givenMs,
+    ...limits
+  } = copyable(options) ?? {};
   const backoffMs = backoff === undefined ? givenMs : backoffMsOf({ backoff, backoffMs: givenMs });
   const isPlain = [delayMs, uniqueId, attempts, backoffMs].every((each) => each === undefined);
   const settings = isPlain ? undefined : { delayMs, uniqueId, attempts, backoffMs };

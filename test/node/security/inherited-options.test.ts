@@ -6,6 +6,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { createClient } from '../../../src/client/with-recipes.ts';
 import { defineMachine, type KommanderNode, openNode, sharedNode } from '../../../src/index.ts';
+import { openRecipes, recipeMachine } from '../../../src/recipes/index.ts';
 import { testCluster } from '../../../src/testing/cluster/test-cluster.ts';
 import { socketTransport } from '../../../src/transport/socket.ts';
 import { segmentWal } from '../../../src/wal/segment.ts';
@@ -124,4 +125,17 @@ test('a client sends an inherited token', async (t) => {
   const client = createClient(inherited({ urls: [node.http?.url ?? ''], token }));
   assert.equal((await client.status()).node, 'local');
   await client.close();
+});
+
+test('the writes of recipes keep an inherited idempotency key', async () => {
+  await using cluster = await testCluster({ nodes: 1, machines: { recipes: recipeMachine } });
+  await using recipes = openRecipes(cluster.node());
+  const once = (idempotencyKey: string) => inherited({ idempotencyKey });
+  const writeAll = async () => [
+    await recipes.queue('mails').push('hello', once('push')),
+    await recipes.sequence('invoices').next(once('next')),
+    await recipes.map('names').set('a', 'Ada', once('set')),
+    await recipes.map('names').delete('a', once('delete')),
+  ];
+  assert.deepEqual(await writeAll(), await writeAll());
 });
