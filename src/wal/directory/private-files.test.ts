@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import fs, { chmodSync, mkdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { syncBuiltinESMExports } from 'node:module';
 import { join } from 'node:path';
+import process from 'node:process';
 import { type TestContext, test } from 'node:test';
 import { lacks } from '../../../test/support/needs.ts';
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
@@ -72,4 +73,11 @@ test('a private file is created only where there is none', posix, (t) => {
   for (const name of ['old', 'new', 'missing/new']) createPrivateFile(join(path, name));
   assert.equal(readFileSync(join(path, 'old'), 'utf8'), 'data');
   assert.equal(statSync(join(path, 'new')).mode & 0o777, 0o600);
+});
+
+test('what another user owns stays as it is, so that root locks no node out', posix, (t) => {
+  const { path, modes } = openDirectory(t, 0o770, ['own']);
+  t.mock.method(process as { geteuid(): number }, 'geteuid', () => statSync(path).uid + 1);
+  closeToOthers(path, isOwn);
+  assert.equal(modes(), '770 644');
 });

@@ -47,11 +47,15 @@ export function createPrivateFile(path: string): void {
   ifPossible(() => closeSync(openSync(path, 'wx', 0o600)));
 }
 
+/** Leaves alone what another user owns. */
 function tryClose(path: string): boolean {
-  return ifPossible(() => {
-    const { mode } = statSync(path);
-    if ((mode & accessOfOthers) !== 0) chmodSync(path, mode & 0o7777 & ~accessOfOthers);
+  let isOwner = false;
+  const isDone = ifPossible(() => {
+    const { mode, uid } = statSync(path);
+    isOwner = uid === process.geteuid?.();
+    if (isOwner && (mode & accessOfOthers) !== 0) chmodSync(path, mode & 0o7777 & ~accessOfOthers);
   });
+  return isDone && isOwner;
 }
 
 /** @returns false if the system has refused a call */
