@@ -150,6 +150,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'time/timestamp',
     'base/json-flaws',
     'base/on-abort',
+    'base/own-options',
     'base/parts',
     'base/shown-json',
     'base/wait-unless',

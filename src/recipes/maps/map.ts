@@ -6,11 +6,11 @@ import {
   aborted,
   ask,
   type Context,
-  copyable,
   type RecipeWriteOptions,
   send,
   writeOptions,
 } from '../calls/context.ts';
+import { copyable } from '../calls/copyable.ts';
 import { waitFor } from '../calls/state-waits.ts';
 import { KommanderError, type ReadOptions } from '../library.ts';
 import { anOption, optionsCheck } from '../operation.ts';

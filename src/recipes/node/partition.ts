@@ -40,6 +40,14 @@ interface OwnMethods {
   _countLeaderTask?(partitionId: PartitionId, change: 1 | -1): Promise<void>;
 }
 
+/**
+ * With a sequence, a key keeps STATE_FULL as its result. A push needs that, because it has then
+ * gone on with another key, perhaps with success (`pushAlone`).
+ */
+function sequenceOf({ kind }: OperationCall, options?: RecipeWriteOptions): object | undefined {
+  return kind === 'queue.push' && options?.idempotencyKey ? { sequence: 0 } : undefined;
+}
+
 /** @param versionMin every command waits for this version */
 export function linkOf(
   node: KommanderNode,
@@ -51,7 +59,12 @@ export function linkOf(
   let knownVersion = 1;
   const neededBy = (call: OperationCall): number => Math.max(versionMin, versionOf(call));
   const replicate: Link['write'] = (call, options) =>
-    partition.replicate(call, { ...options, ...urgencyOf(call), retry: true });
+    partition.replicate(call, {
+      ...sequenceOf(call, options),
+      ...options,
+      ...urgencyOf(call),
+      retry: true,
+    });
 
   /**
    * An idempotency key may expire while its call waits, so this tells the node when the call began,

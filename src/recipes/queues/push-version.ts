@@ -8,14 +8,8 @@
 //   share it, which costs the replicas far less than one command each.
 
 import type { Context, RecipeWriteOptions } from '../calls/context.ts';
-import {
-  ask,
-  copyable,
-  ignoreFailure,
-  send,
-  withStartTime,
-  writeOptions,
-} from '../calls/context.ts';
+import { ask, ignoreFailure, send, withStartTime, writeOptions } from '../calls/context.ts';
+import { copyable } from '../calls/copyable.ts';
 import { switched } from '../calls/version-check.ts';
 import { isJson, isKommanderError, partOf } from '../library.ts';
 import { anOption, optionsCheck } from '../operation.ts';
@@ -95,11 +89,10 @@ async function pushAlone(
   try {
     return await send(context, push, job, limits);
   } catch (pushError) {
-    const isFull =
-      isKommanderError(pushError, 'STATE_FULL') && pushError.details.reason === 'sizeMax';
-    if (!isFull || json === undefined) throw pushError;
-    // Version 2 holds more. The caller's idempotency key now has the refusal as its result, so this
-    // write needs another.
+    if (!isKommanderError(pushError, 'STATE_FULL') || json === undefined) throw pushError;
+    if (pushError.details.reason !== 'sizeMax' && !limits.idempotencyKey) throw pushError;
+    // Version 2 holds more, and a retry may find room. The caller's idempotency key keeps the
+    // refusal as its result, so this write needs another.
     const key = limits.idempotencyKey && { idempotencyKey: `${limits.idempotencyKey}#queue.add` };
     return send(context, add, JSON.parse(json) as Pushed, { ...limits, ...key }).catch(
       (error: unknown) => {

@@ -127,7 +127,7 @@ test('beyond a tenth of sessionsMax, the oldest keys go, and none that is younge
 });
 
 test("the partitions of a node share a part of its heap, and a busy one does not take a quiet one's", async () => {
-  const heapLimitBytes = 32 * 200 * 100;
+  const heapLimitBytes = 32 * 512 * 100;
   const reading = { heapBytes: 0, heapLimitBytes, residentBytes: 0, residentLimitBytes: 2 ** 32 };
   const settings = { memoryGauge: { read: () => reading }, memoryGuard: false };
   await using cluster = await opened(settings, { partitions: 3 });

@@ -12,8 +12,8 @@ const tableShare = 1 / 10;
 const heapShare = 1 / 32;
 /** For a node that does not measure its memory. */
 const usualHeapBytes = 2 ** 32;
-/** A key with a small result. */
-const keyBytes = 200;
+/** A key with the largest result that `resultBytes` does not count. */
+const keyBytes = 512;
 /** A table that exceeds its room is cut to this share, so that it need not be cut again at once. */
 const keptShare = 7 / 8;
 /** So many keys are sorted within a few milliseconds. */

@@ -1,6 +1,6 @@
 // Runs a command again whose idempotency key has the result STATE_FULL. That error says that
 // nothing was changed, and to try again later. But a partition keeps it like any other result, so
-// every retry with that key would get it too, long after there is room again.
+// every retry with that key would get it for a day, long after there is room again.
 
 import type { Clock } from '../../../../ports/clock.ts';
 import { Failure } from '../../../../services/commands/outcome.ts';
@@ -33,8 +33,6 @@ export function replacingOptions(
 ): HandleOptions | undefined {
   if (!repeated || !(result instanceof Failure) || result.error.code !== 'STATE_FULL')
     return undefined;
-  // After this refusal, a queue has gone on with another key (`pushAlone`), perhaps with success.
-  if (result.error.details.reason === 'sizeMax') return undefined;
   const timeout = deadlineMs && { timeoutMs: Math.max(1, deadlineMs - clock.monotonicMs()) };
   return { ...options, ...timeout, idempotencyKey, _replacedIndex: index };
 }
