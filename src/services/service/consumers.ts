@@ -132,7 +132,7 @@ export function applyConsumerStep(context: EntryContext, step: unknown): Failure
   else if (consumer === undefined || step.kind === 'settle')
     return cursorGone('removed', step.name);
   else if (step.kind === 'guard') {
-    if (step.refusals && consumer.guarded?.length !== 0) consumer.guarded = kindsReadBy(step);
+    if (step.refusals && consumer.guarded?.length) consumer.guarded = kindsReadBy(step);
   } else if (step.kind !== 'configure') applyRunnerStep(context, consumer, step);
   else if (step.guarded !== undefined) consumer.guarded = [...new Set(step.guarded)];
   const hasChanged = needsOf(marks, step.name) !== needsBefore;
@@ -142,18 +142,20 @@ export function applyConsumerStep(context: EntryContext, step: unknown): Failure
 
 /** Whether the leader should append the step `guard`. A merge may bring consumers that need it. */
 export function isGuardWanted({ marks, guardsConsumers }: Header): boolean {
-  return marks.consumers.some(({ guarded }) => !guardsConsumers || guarded === undefined);
+  return marks.consumers.some((consumer) => !guardsConsumers || lacksGuard(marks, consumer));
 }
 
-/**
- * Applies that step: `whenFull` is `refuse` for each consumer that has not chosen, or is new. But
- * one that has lost events already cannot go on, and would stop all commands for nothing.
- */
+/** One that has lost events cannot go on until it begins anew, and must not stop commands. */
+function lacksGuard(marks: Marks, consumer: Consumer): boolean {
+  return consumer.guarded === undefined && !asReader(marks, consumer, 'event').isOvertaken;
+}
+
+/** Applies the step `guard`: `whenFull` is `refuse` for each consumer that has not chosen. */
 export function guardConsumers(header: Header): void {
   upgradeMarks(header.marks);
   header.guardsConsumers = true;
   for (const consumer of header.marks.consumers)
-    consumer.guarded ??= asReader(header.marks, consumer, 'event').isOvertaken ? [] : ['event'];
+    if (lacksGuard(header.marks, consumer)) consumer.guarded = ['event'];
 }
 
 /** What a sweep's counts for a consumer depend on. A renewed claim or a failed attempt keeps it. */
@@ -221,6 +223,8 @@ function openConsumer(header: Header, step: ConsumerStep & { kind: 'open' }): Fa
   const guard = header.guardsConsumers && { guarded: kindsReadBy(step) };
   if (existing === undefined) addConsumer(marks, { name, isHold, positions, claims: [], ...guard });
   else overlay(existing.positions, step.range, positions);
+  if (existing !== undefined && guard && lacksGuard(marks, existing))
+    Object.assign(existing, guard);
   if (isHold) forgetUnhandled(marks, name);
   return undefined;
 }

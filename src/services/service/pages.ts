@@ -96,8 +96,6 @@ export interface Page {
   readonly deliveries?: Deliveries | undefined;
   /** The partition has applied the step `guard`, so all members know the calls of handlers. */
   readonly guardsConsumers?: true | undefined;
-  /** The journal has more than a quarter of `bytesMax`. */
-  readonly isCrowded?: boolean | undefined;
   /** The service's time, against which claims and the next attempts are due. */
   readonly timeMs: number;
 }
@@ -153,6 +151,7 @@ export function pageOf({ header, journal }: ServiceStore, given: unknown): Page 
     isLast: isWhole && end === marks.lastPosition,
     claims: hasAllPositions ? consumer?.claims : undefined,
     deliveries: consumer?.deliveries,
+    ...(header.guardsConsumers && { guardsConsumers: true }),
     timeMs,
   };
 }

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { firstItemCallsMax } from '../../../src/node/api/services/calls/handler-calls.ts';
+import { firstItemCallsMin } from '../../../src/node/api/services/calls/handler-calls.ts';
 import { handlersFactor } from '../../../src/services/service/journal.ts';
 import { follow } from '../../support/counters.ts';
 import { codeOf } from '../../support/node-cluster.ts';
@@ -35,7 +35,7 @@ async function unread(cluster: Cluster, options: object): Promise<unknown> {
   await cluster.run(300);
   return (
     read.error?.code ??
-    (read.items as Item[]).map(({ event, refused }) => event?.data ?? refused?.input)
+    (read.items as unknown as Item[]).map(({ event, refused }) => event?.data ?? refused?.input)
   );
 }
 
@@ -168,9 +168,6 @@ for (const options of [{ consumer: 'mails' }, { hold: 'mails' }])
     const { say } = cluster.node('a').service(cluster.machine);
     await leave(cluster, options);
     await fill(cluster);
-    // On Node.js 22, a process marks loops only once one has found a crowded journal.
-    await cluster.drive(cluster.node('a').subscribe(cluster.machine, { hold: 'other' }).next());
-    await cluster.drive(cluster.node('a').removeConsumer(cluster.machine, 'other'));
     const handled: string[] = [];
     const outage = Promise.withResolvers<void>();
     async function loop(): Promise<void> {
@@ -182,7 +179,7 @@ for (const options of [{ consumer: 'mails' }, { hold: 'mails' }])
     }
     const looping = loop();
     await cluster.run(300);
-    assert.equal((await fill(cluster)).length, firstItemCallsMax - 1);
+    assert.equal((await fill(cluster)).length, firstItemCallsMin - 1);
     outage.resolve();
     await cluster.drive(looping);
     assert.deepEqual(handled, texts(fullCount));
@@ -201,10 +198,17 @@ for (const store of stores)
     const numbered = { idempotencyKey: 'till', sequence: 0 };
     await leave(cluster, { consumer: 'mails' });
     await fill(cluster);
-    for (const nodeId of 'abca') assert.equal(await cluster.drive(pay(nodeId)), 'STATE_FULL');
+    for (const nodeId of 'abc') {
+      assert.equal(await cluster.drive(pay(nodeId)), 'STATE_FULL');
+      cluster.time.jumpWall(nodeId === 'c' ? 0 : 301_000);
+      await cluster.run(5_000);
+    }
     assert.equal(await cluster.drive(pay('a', numbered)), 'STATE_FULL');
     const { seen } = cluster.consume(() => {});
     await cluster.run(500);
+    assert.equal(await cluster.drive(pay('a')), 'STATE_FULL', 'as for a delayed attempt');
+    cluster.time.jumpWall(301_000);
+    await cluster.run(5_000);
     assert.equal(await cluster.drive(pay('a', {}, 'other')), 'IDEMPOTENCY_KEY_REUSED');
     const retries = () =>
       cluster.drive(
@@ -215,3 +219,32 @@ for (const store of stores)
     await cluster.run(500);
     assert.deepEqual(seen.slice(fullCount), ['paid#1']);
   });
+
+test('a loop that needs many calls for its first item passes when it is begun again, and plain reading marks nothing', async () => {
+  await using cluster = await outbox();
+  const node = cluster.node('a');
+  const { say } = node.service(cluster.machine);
+  await leave(cluster, { hold: 'report' });
+  await fill(cluster);
+  await cluster.drive(node.subscribe(cluster.machine, { hold: 'report' }).next());
+  assert.deepEqual(await fill(cluster, ['a']), []);
+  async function handleFirst(): Promise<void> {
+    for await (const _ of node.subscribe(cluster.machine, { hold: 'report' })) {
+      for (const text of texts(3 * firstItemCallsMin)) await say(text);
+      return;
+    }
+  }
+  for (const code of ['STATE_FULL', 'STATE_FULL', undefined])
+    assert.equal(await cluster.drive(handleFirst().catch(codeOf)), code);
+});
+
+test('a stored hold that has lost events is guarded when it begins anew (slow)', async () => {
+  await using cluster = await outbox({ settings: { holdGeneration: 14 } });
+  await leave(cluster, { hold: 'report' });
+  assert.equal((await fill(cluster)).length, 100);
+  await cluster.close('a');
+  await cluster.open('a', { holdGeneration: 15 });
+  await cluster.run(500);
+  await leave(cluster, { hold: 'report', from: 'now' });
+  assert.equal((await fill(cluster)).length, fullCount);
+});

@@ -51,7 +51,7 @@ export function commandCaller(
       const options: CallOptions =
         callOptions === undefined ? noOptions : checkedOptions(callOptions);
       const { access } = method;
-      const isOfHandler = access.passesHandlers && isCallOfHandler(access.machine);
+      const isOfHandler = access.passesHandlers && isCallOfHandler(access);
       const ownMethod = isOfHandler ? { ...method, isOfHandler } : method;
       const callerMethod =
         options.caller === undefined ? ownMethod : asCaller(ownMethod, options.caller);

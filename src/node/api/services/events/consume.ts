@@ -42,7 +42,7 @@ export async function consume(work: ConsumerContext): Promise<void> {
     await runUntilAborted({
       ...work,
       subscription: { ...subscription, limits: { ...subscription.limits, signal: run.signal } },
-      handler: (item) => run.handle(() => runAsHandler(access.machine, () => handler(item))),
+      handler: (item) => run.handle(() => runAsHandler(access, () => handler(item))),
     });
   } finally {
     await run.end();

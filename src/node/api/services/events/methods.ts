@@ -39,7 +39,7 @@ export function eventMethods(ownerOf: () => Owner): EventMethods {
   function subscribe(machine: unknown, options?: SubscribeOptions): AsyncGenerator<object> {
     const items = read(machine, options);
     if ((options?.consumer ?? options?.hold) !== undefined)
-      markLoopBodies(items, () => accessTo(ownerOf(), machine).machine);
+      markLoopBodies(items, () => accessTo(ownerOf(), machine));
     return items;
   }
   function journalsOf(machine: unknown, options: WaitOptions | undefined): Journals {

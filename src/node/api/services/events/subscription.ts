@@ -35,7 +35,6 @@ import { cursorGone } from '../../../../services/service/consumers.ts';
 import { passGaps } from '../../../../services/service/journal-watermarks.ts';
 import type { Loss, Page, PageRequest } from '../../../../services/service/pages.ts';
 import { aborted } from '../../../shared/index.ts';
-import { trackHandlers } from '../calls/handler-calls.ts';
 import type { MachineRange } from '../calls/machine-keys.ts';
 import { queryInBuild } from '../calls/mixed-calls.ts';
 import type { ServiceAccess } from '../calls/service-access.ts';
@@ -198,7 +197,6 @@ export async function readPage(
   if (typeof page === 'string') throw cursorGone(page, consumer).toError(false);
   if (kind === 'records' && seemsLost(page)) throw cursorGone('removed', consumer).toError(false);
   if (page.guardsConsumers) journals.access.passesHandlers = true;
-  if (page.isCrowded && (consumer ?? subscription.hold) !== undefined) trackHandlers();
   return { ...page, range, index };
 }
 
