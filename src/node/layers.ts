@@ -3,6 +3,7 @@
 
 import type { Timer } from '../ports/clock.ts';
 import type { Discovery } from '../ports/discovery.ts';
+import type { FieldsRecord } from './added-fields.ts';
 import type { Api } from './api/index.ts';
 import type { Control } from './control/index.ts';
 import type { Peers } from './peers/index.ts';
@@ -17,6 +18,7 @@ export interface Layers extends Shared {
   readonly api: Api;
   readonly discovery: Discovery;
   readonly replays: Replays;
+  readonly fields: FieldsRecord;
   stopTimer: () => void;
   /** Keeps the process alive until the timer is cancelled. */
   readonly keepAlive: Timer | undefined;

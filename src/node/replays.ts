@@ -18,6 +18,7 @@ import type { LogIndex } from '../raft/types.ts';
 import { type Outcomes, refusedCountMin } from '../services/commands/recent-outcomes.ts';
 import type { Instance } from '../services/instance.ts';
 import { instanceOf } from '../services/machine.ts';
+import type { FieldsRecord } from './added-fields.ts';
 import type { CheckpointProgress, Partition, Replicas } from './replica/index.ts';
 import {
   checkpointProgressOf,
@@ -129,9 +130,14 @@ function runtimeRecords({ runtime, recordedRuntime }: NodeSettings): [string, Ui
 }
 
 /** Brings the state machines of a starting node up to date. @throws as `restoreAll` */
-export async function restoreMachines({ replicas, replays }: ReplayContext): Promise<void> {
+export async function restoreMachines({
+  replicas,
+  replays,
+  fields,
+}: ReplayContext & { readonly fields: FieldsRecord }): Promise<void> {
   const restoredIndexes = new Map<Partition, LogIndex>();
   await restoreAll(replicas, async (partition) => {
+    await fields.checkSnapshot(replicas, partition);
     // If the replica last stopped at an entry, an administrator may have asked to skip that entry.
     if (replicas.skips.failedEntries.has(partition.id)) await takeWantedSkip(replicas, partition);
     restoredIndexes.set(partition, partition.applyState.machineIndex);
@@ -143,6 +149,7 @@ export async function restoreMachines({ replicas, replays }: ReplayContext): Pro
       refused: [...note.outcomes.refused],
     });
   });
+  fields.store(replicas);
   const { runtime, recordedRuntime = runtime.shortName } = replicas.settings;
   const { lastRuntime: before = recordedRuntime } = replays;
   if (before === recordedRuntime) return;

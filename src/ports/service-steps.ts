@@ -28,6 +28,11 @@ export interface Agenda {
   readonly _keepsFailedTimers?: boolean;
   /** Likewise, whether they keep their order. `wanted`: not yet, and some have failed. */
   readonly _ordersFailedTimers?: boolean | 'wanted';
+  /**
+   * Only a state in memory reports this: the paths of fields that `initial` has and its last
+   * snapshot lacked, if the deployed code can still change that `initial`.
+   */
+  readonly _absentFields?: readonly string[];
   /** The versions that this node has the code of, both inclusive. */
   readonly oldestVersion: number;
   readonly newestVersion: number;

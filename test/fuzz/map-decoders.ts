@@ -145,7 +145,7 @@ export const mapDecoders: readonly Decoder[] = [
     [{ partitionId: 1, index: 9, term: 2, timer: 1, fromIndex: 7, what: 'a', isSkipWanted: true }],
   ]),
   described('initial-fields', storedFieldsCodec, [
-    [{ machine: 'shop', version: '1', path: 'limits.', names: ['daily', 'weekly'] }],
+    [{ machine: 'shop', version: '1', path: 'limits.', names: ['daily'], removed: ['weekly'] }],
   ]),
   described('stop-notes', stopNotesCodec, [
     [

@@ -32,6 +32,9 @@ export function agendaOf(replica: Replica): Agenda {
     (blockingConsumerOf(store, version) || isBlockedByOutbox(store, version, nextTimer.command));
   const dueMs = isTimerBlocked ? undefined : nextTimer?.dueMs;
   const sheddableBytes = currentVersion && sheddableBytesOf(store, currentVersion);
+  const { lacked } = replica;
+  // Nobody can take a field out of a frozen version that a later one has replaced.
+  const isReplaced = newest.definition._code !== undefined && header.version !== newest.number;
   return {
     version: header.version,
     isPlain: header.version === 1 && versions.oldest.isPlain,
@@ -39,6 +42,7 @@ export function agendaOf(replica: Replica): Agenda {
     ...(splitObstacle !== undefined && { splitObstacle }),
     ...(durableBytes !== undefined && { _storeBytes: durableBytes, _rowBytes: store.rowBytes }),
     ...(statementBytesMax !== undefined && { _statementBytesMax: statementBytesMax }),
+    ...(lacked?.version === header.version && !isReplaced && { _absentFields: lacked.fields }),
     // `oldest` begins the unbroken series of versions that this node has. The node may also have
     // the build of the state's version, but lack a later one that this partition has skipped. So
     // the current version may be below `oldest`.

@@ -48,10 +48,10 @@ function starter(t: TestContext, options: Partial<StartOptions> = {}) {
 }
 
 /** The directory as a crash after one sale would leave it, without a snapshot. */
-async function crashedDirectory(t: TestContext): Promise<string> {
+async function crashedDirectory(t: TestContext, till: Till = first): Promise<string> {
   const { data, open } = starter(t);
-  await using node = await open(first);
-  await node.service(first).add('sales');
+  await using node = await open(till);
+  await node.service(till).add('sales');
   const copy = temporaryDirectory(t);
   cpSync(data, copy, { recursive: true, filter: (path) => !/lock/i.test(path.slice(data.length)) });
   return copy;
@@ -63,6 +63,90 @@ async function storedIn(path: string): Promise<unknown> {
   await wal.close();
   return contents;
 }
+
+/** Leaves the directory as a restore or a release before 0.13.0 does. */
+async function forgetFields(path: string): Promise<void> {
+  const wal = durableWal({ path });
+  await wal.open();
+  await wal.write({ writes: [], meta: new Map([['initial-fields', undefined]]), sync: true });
+  await wal.close();
+}
+
+const lacking = { code: 'INVALID_OPTION', message: /"till", whose stored state lacks refunds,/ };
+
+for (const worker of [false, true])
+  test(`without a record, the snapshot shows a new field (worker: ${worker})`, async (t) => {
+    const { data, open, call } = starter(t, { worker });
+    await call(first, 'add', 'sales');
+    await forgetFields(data);
+    // A record of the first refused start would let the second pass.
+    for (const _ of [1, 2]) await assert.rejects(open(edited), lacking);
+    const migrate = ({ sales }: State): State => ({ ...grown, sales });
+    await assert.rejects(open(tillOf(grown, { version: 2, previous: edited, migrate })), lacking);
+    const second = tillOf(grown, { version: 2, previous: first, migrate });
+    assert.equal(await call(second, 'add', 'refunds'), 1);
+    assert.equal(await call(second, 'add', 'sales'), 2);
+  });
+
+test('without a record, a field that a command has deleted must leave initial', async (t) => {
+  const { data, open, call } = starter(t);
+  await call(edited, 'add', 'sales');
+  await call(edited, 'drop', 'refunds');
+  await forgetFields(data);
+  await assert.rejects(open(edited), lacking);
+  await assert.rejects(open(edited), /take it out of that version's initial/);
+  assert.equal(await call(first, 'add', 'sales'), 2);
+});
+
+for (const worker of [false, true])
+  test(`a version can be corrected until a partition has it (worker: ${worker})`, async (t) => {
+    const { data, open, call } = starter(t, { worker });
+    const secondOf = (more: State): Till =>
+      tillOf(
+        { ...grown, ...more },
+        {
+          version: 2,
+          previous: first,
+          migrate: ({ sales }: State) => ({ ...grown, ...more, sales }),
+        },
+      );
+    await call(first, 'add', 'sales');
+    await (await starter(t, { data, holdVersions: { till: 1 } }).open(secondOf({}))).close();
+    assert.equal(await call(secondOf({ fees: 0 }), 'add', 'fees'), 1);
+    await assert.rejects(open(secondOf({ fees: 0, tips: 0 })), /has gained tips/);
+  });
+
+test('the removal of a field can be rolled back on nodes without snapshots', async (t) => {
+  const members = { a: 'a:1', b: 'b:1', c: 'c:1' };
+  const data = temporaryDirectory(t);
+  // With this listener, a node that closes takes no snapshot.
+  const listeners = { entryRestored() {} };
+  for (const [at, till] of [edited, first, edited].entries()) {
+    const network = memoryNetwork();
+    const openMember = async (nodeId: string): Promise<KommanderNode> => {
+      const own = { nodeId, data: `${data}/${nodeId}`, transport: network.transport() };
+      const node = await starter(t, { ...own, members, listeners, tickMs: 20 }).open(till);
+      t.after(() => node.close());
+      return node;
+    };
+    const nodes = await Promise.all(Object.keys(members).map(openMember));
+    assert.equal(await nodes[0]?.service(till).add('sales'), at + 1);
+    await Promise.all(nodes.map((node) => node.close()));
+  }
+});
+
+test('a removed field does not return to a snapshot that lacks it', async (t) => {
+  const { open, call } = starter(t, { data: await crashedDirectory(t, edited) });
+  assert.equal(await call(first, 'add', 'sales'), 2);
+  await assert.rejects(open(edited), { code: 'INVALID_OPTION', message: /refunds, limits\.daily/ });
+});
+
+test('the refusal of a key of a dictionary names a way on', async (t) => {
+  const { open, call } = starter(t);
+  await call(tillOf({ sales: 0, byDay: { monday: 0 } }), 'add', 'sales');
+  await assert.rejects(open(tillOf({ sales: 0, byDay: { tuesday: 0 } })), /dictionary.*a Map/);
+  assert.equal(await call(tillOf({ sales: 0, byDay: {} }), 'add', 'sales'), 2);
+});
 
 for (const worker of [false, true])
   test(`a new field is refused until a version adds it (worker: ${worker})`, async (t) => {
@@ -171,6 +255,9 @@ test('a version whose migration leaves out a nested field does not take over', a
   const second = tillOf({ sales: 0, limits: { daily: 5 } }, { version: 2, previous: first });
   await using node = await open(second);
   await until(() => failures.length > 0);
-  assert.match(String(failures[0]), /must give the state the field limits\.daily/);
+  assert.match(
+    String(failures[0]),
+    /must give the state the field limits\.daily.*dictionary.*a Map/,
+  );
   assert.equal(await node.service(second).add('sales'), 2);
 });

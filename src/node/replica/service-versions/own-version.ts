@@ -101,6 +101,7 @@ export function noteVersion(replicas: Replicas, partition: Partition, agenda: Ag
   if (agenda.hasImports === true) noteImportsUsed(replicas.peers, agenda.hasImportCycles === true);
   if (agenda.isBuiltIn) noteBuiltInVersion(replicas.peers, agenda.version);
   if (agenda.version === formerVersion) return;
+  replicas.owner.onVersion(partition);
   if (agenda.version > 0 && !agenda.isPlain) noteServicesUsed(replicas.peers);
   wakeWrites(replicas, partition);
 }

@@ -64,6 +64,8 @@ export interface ReplicaOwner {
   readonly changeBuilds: (command: BuildCommand, limits: WaitLimits) => Promise<void>;
   /** The last moment to take a hold on entries that may be compacted. */
   readonly beforeCompaction: (partition: Partition) => void;
+  /** The version of a service's state has become known, or has changed. */
+  readonly onVersion: (partition: Partition) => void;
   /** The timer has stopped visiting the partition. */
   readonly onUnwatched: (partition: Partition) => void;
 }
