@@ -1,8 +1,8 @@
 // Lets a node notice that it was deployed with source edits that `kommander freeze` has never
 // bundled. Such a node does not start, so comments and formatting must not count as edits.
 
-import { readFileSync } from 'node:fs';
-import { basename, dirname, relative, resolve } from 'node:path';
+import { existsSync, readFileSync, realpathSync } from 'node:fs';
+import { basename, dirname, join, relative, resolve, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { tokenHash, unformattedSql } from './formatting.ts';
 import { exactHash, textHash } from './hashes.ts';
@@ -18,6 +18,19 @@ type Frozen = Omit<VersionsRecord, 'format'>;
 const compilerMark = /["']__esModule["']|^\/\/# sourceMappingURL=/m;
 
 /**
+ * The path of a folder of versions from the nearest `package.json`. It is the same in every
+ * checkout, and differs for a copy among a compiler's output. The folder need not exist yet.
+ */
+export function placeOf(folder: string): string | undefined {
+  const parent = ifReadable(() => realpathSync(dirname(folder))) ?? dirname(folder);
+  for (let root = parent; ; root = dirname(root)) {
+    if (existsSync(join(root, 'package.json')))
+      return relative(root, join(parent, basename(folder))).replaceAll(sep, '/');
+    if (root === dirname(root)) return undefined;
+  }
+}
+
+/**
  * The files that have changed since they were frozen, by their paths from the working directory. A
  * missing file does not count, because a compiled or bundled application has no sources.
  *
@@ -26,7 +39,9 @@ const compilerMark = /["']__esModule["']|^\/\/# sourceMappingURL=/m;
 export function editedFiles(url: string | undefined, record: Omit<Frozen, 'versions'>): string[] {
   const folder = folderWithSources(url, record);
   if (folder === undefined) return [];
-  const sources = Object.entries(record.sources).flatMap(([path, frozen]) => {
+  // Some compilers leave no mark. They do not change SQL, so that is compared in any place.
+  const isCopy = record.place !== undefined && record.place !== placeOf(folder);
+  const sources = Object.entries(isCopy ? {} : record.sources).flatMap(([path, frozen]) => {
     const text = textAt(folder, path);
     const isSame =
       text === undefined ||

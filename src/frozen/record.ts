@@ -11,6 +11,8 @@ export interface Origin {
   readonly migrationsFolder?: string | undefined;
   /** The module that exports the service. */
   readonly module: string;
+  /** The folder's `placeOf` when it was frozen. Releases before 0.13.0 wrote none. */
+  readonly place?: string | undefined;
   /** The `textHash` of each file of the application that the newest code was made from. */
   readonly sources: Readonly<Record<string, string>>;
   /** The `tokenHash` of those that are scripts or JSON. Releases before 0.13.0 wrote none. */

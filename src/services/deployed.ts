@@ -60,6 +60,6 @@ export function checkFrozen(
   if (editedFiles.length > 0)
     throw invalidOption(
       'machines',
-      `has "${name}", which would run without the edits of ${editedFiles.join(', ')}, because they are not frozen. Run kommander freeze and deploy again, or undo the edits. Both keep the data`,
+      `has "${name}", which would run without the edits of ${editedFiles.join(', ')}, because they are not frozen. Run kommander freeze and deploy again, or undo the edits. Both keep the data. If these files are a compiler's output and freezing does not help, compile them with source maps, which mark them as such`,
     );
 }

@@ -16,6 +16,7 @@ const headSchema = v.object({
   first: v.optional(id),
   module: v.string(),
   migrationsFolder: v.optional(v.string()),
+  place: v.optional(v.string()),
   sources: v.record(v.string(), v.string()),
   tokenHashes: v.optional(v.record(v.string(), v.string())),
 });

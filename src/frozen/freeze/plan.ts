@@ -22,6 +22,7 @@ import {
   filesOf,
   type Head,
 } from '../builds/format.ts';
+import { placeOf } from '../edits.ts';
 import { exactHash } from '../hashes.ts';
 import type { Origin } from '../record.ts';
 import {
@@ -104,6 +105,7 @@ async function planFor(tools: Tools, baseline: FreezeBaseline): Promise<Plan> {
   const origin = {
     module: pathFrom(service.folder, service.module),
     migrationsFolder,
+    place: placeOf(service.folder),
     sources: bundle.sources,
     tokenHashes: bundle.tokenHashes,
   };
@@ -192,7 +194,8 @@ async function withUpdatedSourceLines(
   const [[head], [current]] = [stored.heads, currentBuilds];
   if (head === undefined || current === undefined) {
     // A folder of release 0.5.0 keeps its format while its code is unchanged.
-    const record = stored.record && { ...stored.record, ...origin, tokenHashes: undefined };
+    const later = { place: undefined, tokenHashes: undefined };
+    const record = stored.record && { ...stored.record, ...origin, ...later };
     return contentsOf({ ...stored, record });
   }
   const script = await scriptOf(esbuild, order, bundle);
