@@ -23,6 +23,8 @@ interface Place {
   readonly path: string;
   /** The names in it that show a node's data. A log store itself refuses all but its own. */
   readonly dataName: RegExp;
+  /** For states: their log. If that exists, the node has run before, and must go on starting. */
+  readonly log?: Place | undefined;
 }
 
 /**
@@ -32,11 +34,11 @@ interface Place {
  * @throws INVALID_OPTION
  */
 export async function checkBuildFolders(options: NodeOptions, data: unknown): Promise<void> {
-  for (const { option, path, dataName } of placesOf(options, data)) {
+  for (const place of placesOf(options, data)) {
+    const { option, path, log } = place;
     const folder = buildFolderOf(path);
     if (folder === undefined) continue;
-    const names = await dataNamesIn(path).catch(() => []);
-    if (!names.some((name) => dataName.test(name)))
+    if (!(await hasData(place)) && !(log !== undefined && (await hasData(log))))
       throw invalidOption(
         option,
         `leads to ${path}, which the next build deletes with ${folder}. Give an absolute path outside of that folder, or mount a volume there`,
@@ -46,6 +48,11 @@ export async function checkBuildFolders(options: NodeOptions, data: unknown): Pr
     const fields = { path, advice };
     guardedObserver(options.logger)({ level: 'warn', name: 'data-in-build-folder', fields });
   }
+}
+
+async function hasData({ path, dataName }: Place): Promise<boolean> {
+  const names = await dataNamesIn(path).catch(() => []);
+  return names.some((name) => dataName.test(name));
 }
 
 function placesOf({ wal, stateDirectory, backup }: NodeOptions, data: unknown): Place[] {
@@ -59,7 +66,7 @@ function placesOf({ wal, stateDirectory, backup }: NodeOptions, data: unknown): 
   // The folder beside a log shares its fate, and need not exist while all states are in memory.
   if (state !== undefined && dirname(state) !== log) {
     const option = home && state === join(home, stateFolderName) ? 'data' : 'stateDirectory';
-    places.push({ option, path: state, dataName: /^(?:partition-|builds$)/ });
+    places.push({ option, path: state, dataName: /^(?:partition-|builds$)/, log: places[0] });
   }
   if (backups !== undefined)
     places.push({ option: 'backup', path: backups, dataName: /^(?:records|merged|states)$/ });

@@ -105,3 +105,12 @@ test('a backup in a build folder is continued', async (t) => {
   mkdirSync(at('dist/backup/records'), { recursive: true });
   assert.equal(await refusedOption({ backup: { to: at('dist/backup') } }), undefined);
 });
+
+test('an empty stateDirectory in a build folder only warns once the log exists (slow)', async (t) => {
+  const { at } = newProject(t);
+  await (await openNode({ data: at('data'), logger() {} })).close();
+  const names: string[] = [];
+  const options = { data: at('data'), stateDirectory: at('dist/state') };
+  await (await openNode({ ...options, logger: ({ name }) => void names.push(name) })).close();
+  assert.ok(names.includes('data-in-build-folder'));
+});
