@@ -7,7 +7,12 @@ import { receiverTopic } from './balance/moves.ts';
 import { newsTopic } from './gossip/receiving.ts';
 import { commitTopic, mapTopic, mapVersionTopic } from './map/map-commands.ts';
 import { machinesTopic } from './partitions/machine-calls.ts';
-import { replicaTopic, splitObstacleTopic, stepTopic } from './partitions/range-calls.ts';
+import {
+  nextMachineTopic,
+  replicaTopic,
+  splitObstacleTopic,
+  stepTopic,
+} from './partitions/range-calls.ts';
 import { absencesTopic } from './standbys/absences.ts';
 import { standbyHealthTopic, standbyTopic } from './standbys/report.ts';
 import type { Control } from './state/context.ts';
@@ -20,6 +25,7 @@ export const controlTopics: readonly Topic<unknown, unknown, Control>[] = [
   stepTopic,
   replicaTopic,
   splitObstacleTopic,
+  nextMachineTopic,
   machinesTopic,
   clockTopic,
   standbyTopic,

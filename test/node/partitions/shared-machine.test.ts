@@ -60,7 +60,6 @@ for (const worker of [false, true]) {
     await using node = await open(t, { worker, tickMs: 1_000, stateMachine: always(withRanges()) });
     await node.waitForReady();
     const map = node.partitionMap();
-    await assert.rejects(node.splitPartition(1, { plan: true }), refusal);
     await assert.rejects(node.splitPartition(1), refusal);
     await assert.rejects(node.createPartition(), refusal);
     assert.deepEqual(node.partitionMap(), map);
@@ -76,6 +75,21 @@ for (const worker of [false, true]) {
       return refusal.message.test(JSON.stringify(finding ?? {}));
     }, 20);
     assert.ok(node.partitionMap().partitions.every(({ machine }) => machine === undefined));
+  });
+
+  test(`a plan and a refused split do not call the factory (worker: ${worker}) (slow)`, async (t) => {
+    for (const make of [withRanges, withSnapshots]) {
+      const ids: number[] = [];
+      const stateMachine = (id: number): StateMachine => {
+        ids.push(id);
+        return make();
+      };
+      await using node = await open(t, { worker, stateMachine });
+      await node.createPartition({ plan: true });
+      if (make === withRanges) await node.splitPartition(1, { plan: true });
+      else await assert.rejects(node.splitPartition(1), { code: 'PARTITION_REFUSED' });
+      assert.deepEqual(ids, [1]);
+    }
   });
 
   test(`new objects, one without snapshots, and one for each name are correct (worker: ${worker}) (slow)`, async (t) => {

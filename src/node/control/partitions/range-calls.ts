@@ -99,7 +99,7 @@ export const replicaTopic: Topic<PartitionId, ReplicaFacts | undefined, Control>
   isReadOnly: true,
   request: whole,
   response: optional(record<ReplicaFacts>({ storedVersion: whole, missingMethods: text })),
-  async answer(control, partitionId) {
+  answer(control, partitionId) {
     const partition = control.replicas.partitions.get(partitionId);
     if (partition === undefined) return undefined;
     // A split ends once a majority of its target's voters report the new version. It must not end
@@ -108,25 +108,33 @@ export const replicaTopic: Topic<PartitionId, ReplicaFacts | undefined, Control>
     const canBeAbandoned = awaitsSource(control.replicas, partition);
     return {
       storedVersion: canBeAbandoned ? 0 : recoverableRangeVersion(control.replicas, partition),
-      missingMethods: missingForRanges(partition) || (await missingForSecond(control, partitionId)),
+      missingMethods: missingForRanges(partition),
     };
   },
 };
 
 /**
- * What this node's factory lacks for the first split of a machine. The caller may run other code,
- * and a replica whose target cannot be created would stop at the split.
+ * Asks a node what its factory lacks for the first split of a machine; undefined if nothing. The
+ * caller may run other code, and a replica whose target cannot be created would stop at the split.
+ * The node calls its factory, so it is asked only when nothing else is in the way of the split.
  */
-async function missingForSecond(control: Control, partitionId: PartitionId): Promise<string> {
-  const { map } = control.cluster;
-  const space = spaceOf(map, partitionId);
-  if (space === undefined || map.changes.length > 0) return '';
-  if (partitionsOfSpace(map, space).length > 1) return '';
-  return await control.checkNextMachine(partitionId).then(
-    () => '',
-    () => 'a valid new object for each partition',
-  );
-}
+export const nextMachineTopic: Topic<PartitionId, string | undefined, Control> = {
+  name: 'next-machine',
+  callLimit: 'upkeep',
+  isReadOnly: true,
+  request: whole,
+  response: optional(text),
+  async answer(control, partitionId) {
+    const { map } = control.cluster;
+    const space = spaceOf(map, partitionId);
+    if (space === undefined || !control.replicas.partitions.has(partitionId)) return undefined;
+    if (map.changes.length > 0 || partitionsOfSpace(map, space).length > 1) return undefined;
+    return await control.checkNextMachine(partitionId).then(
+      () => undefined,
+      () => 'a valid new object for each partition',
+    );
+  },
+};
 
 /**
  * Asks a node why its state of a partition must not be split; undefined if it may be. The node asks
