@@ -26,7 +26,12 @@ export class SharedMachines {
    * Called with everything that a factory returns.
    * @throws INVALID_OPTION another partition has this machine
    */
-  claim(partitionId: PartitionId, machine: StateMachine | undefined, option: string): void {
+  claim(
+    partitionId: PartitionId,
+    machine: StateMachine | undefined,
+    option: string,
+    name?: string,
+  ): void {
     this.#claims.delete(partitionId);
     // Without snapshots, one object may serve all partitions, because each entry names its own.
     if (machine?.snapshot === undefined) return;
@@ -35,7 +40,7 @@ export class SharedMachines {
     if (isCurrent && this.#isInUse(earlier.partitionId))
       throw invalidOption(
         option,
-        `returned the same object with snapshot() for partitions ${earlier.partitionId} and ${partitionId}, so a restart would lose or repeat writes. Let it make a new object, with a state of its own, at every call. Nothing stored was changed. If the program has run like this before, its snapshots mix the partitions: to read and save the state as it was, copy the data directory, and start once with () => new Proxy(machine, {})`,
+        `returned the same object with snapshot() for partitions ${earlier.partitionId} and ${partitionId}${name === undefined ? '' : ` of "${name}"`}, so a restart would lose or repeat writes. Let it make a new object, with a state of its own, at every call. No data was changed. If the program has run like this before, its snapshots mix the partitions: to read and save the state as it was, copy the data directory, and start once with () => new Proxy(machine, {})`,
       );
     const claim = { partitionId };
     this.#claims.set(partitionId, claim);

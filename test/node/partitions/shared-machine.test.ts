@@ -66,15 +66,37 @@ for (const worker of [false, true]) {
     await node.replicate(1, 'write', '');
   });
 
-  test(`a name whose partitions would share an object gets none (worker: ${worker}) (slow)`, async (t) => {
-    const machines = { all: always(withRanges()) };
+  test(`a new name whose partitions would share an object fails the start (worker: ${worker}) (slow)`, async (t) => {
+    const options = { worker, partitions: 2, data: temporaryDirectory(t) };
+    const machines = { audit: withRanges, counter: always(withRanges()) };
+    await assert.rejects(open(t, { ...options, machines }), {
+      code: 'INVALID_OPTION',
+      message: /returned the same object with snapshot\(\) for .* of "counter"/,
+    });
+    assert.equal((await storedIn(options.data)).meta.size, 0);
+  });
+
+  test(`the factory of a new name is called once for each partition (worker: ${worker}) (slow)`, async (t) => {
+    const calls: string[] = [];
+    const noting = (name: string, make: () => StateMachine) => (id: number) => {
+      calls.push(`${name} ${id}`);
+      return make();
+    };
+    const machines = { one: noting('one', withSnapshots), many: noting('many', withRanges) };
     await using node = await open(t, { worker, partitions: 2, machines });
-    await until(async () => {
-      const { findings } = await node.explain();
-      const finding = findings.find(({ cause }) => cause === 'machine-not-placed');
-      return refusal.message.test(JSON.stringify(finding ?? {}));
-    }, 20);
-    assert.ok(node.partitionMap().partitions.every(({ machine }) => machine === undefined));
+    await until(() => node.partitionIds().includes(5));
+    assert.deepEqual(calls, ['many 3', 'many 4', 'one 5']);
+  });
+
+  test(`an object for one partition may get another id than expected (worker: ${worker}) (slow)`, async (t) => {
+    let isReady = false;
+    // While it throws, the start cannot know that this name will have two partitions.
+    const late = (): StateMachine => (isReady ? withRanges() : assert.fail('not yet'));
+    const machines = { late, one: always(withSnapshots()), two: always(withSnapshots()) };
+    await using node = await open(t, { worker, partitions: 2, machines });
+    isReady = true;
+    await until(() => node.partitionIds().includes(6));
+    for (const id of [3, 4, 5, 6]) await node.replicate(id, 'write', '');
   });
 
   test(`a plan and a refused split do not call the factory (worker: ${worker}) (slow)`, async (t) => {
