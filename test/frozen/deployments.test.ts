@@ -136,20 +136,21 @@ test("a compiler's output is not taken for an edited source, and the frozen code
 test('a service that is compiled file by file runs beside a copy of its folder', async (t) => {
   const project = new Project(t, counter);
   await project.freeze();
-  const output = project.copy();
-  // As a compiler without source maps may write it.
-  output.edit('step.ts', '1', '0x1');
-  const start = starter(t, deployedNode);
-  assert.equal(await start(output, adding(1)), 1);
-  // Without the place, as in a folder of release 0.12.0, the output looks edited.
-  for (const each of [project, output]) {
-    const file = 'shop.versions/builds.json';
-    each.write(file, each.read(file).replace(/,"place":"[^"]*"/, ''));
+  const file = 'shop.versions/builds.json';
+  function compiled(): Project {
+    const output = project.copy();
+    output.write(file, project.read(file));
+    // As a compiler without source maps may write it.
+    output.edit('step.ts', '1', '0x1');
+    return output;
   }
-  await assert.rejects(start(output, adding(1)), /Run kommander freeze.*source maps/);
+  const start = starter(t, deployedNode);
+  assert.equal(await start(compiled(), adding(1)), 1);
+  // Without the place, as in a folder of release 0.12.0, the output looks edited.
+  project.write(file, project.read(file).replace(/,"place":"[^"]*"/, ''));
+  await assert.rejects(start(compiled(), adding(1)), /Run kommander freeze.*source maps/);
   await project.freeze();
-  output.write('shop.versions/builds.json', project.read('shop.versions/builds.json'));
-  assert.equal(await start(output, adding(1)), 2);
+  assert.equal(await start(compiled(), adding(1)), 2);
 });
 
 for (const [kind, options] of [

@@ -3,7 +3,15 @@
 
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { cpSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import {
+  cpSync,
+  globSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  writeFileSync,
+} from 'node:fs';
 import path from 'node:path';
 import type { TestContext } from 'node:test';
 import { pathToFileURL } from 'node:url';
@@ -14,6 +22,7 @@ import {
   type Head,
   headsIn,
 } from '../../src/frozen/builds/format.ts';
+import { placeOf } from '../../src/frozen/edits.ts';
 import { exactHash } from '../../src/frozen/hashes.ts';
 import type { VersionsRecord } from '../../src/frozen/record.ts';
 import type { Service } from '../../src/index.ts';
@@ -92,6 +101,10 @@ export class Project {
   copy(): Project {
     const other = new Project(this.#t);
     cpSync(this.folder, other.folder, { recursive: true });
+    // All projects are parts of this package, but real checkouts have their folders in one place.
+    const [from, to] = [this, other].map(({ folder }) => `"place":"${placeOf(folder)}/`);
+    for (const file of globSync('**/*.versions/builds.json', { cwd: other.folder }))
+      other.write(file, other.read(file).replaceAll(String(from), String(to)));
     return other;
   }
 
