@@ -134,7 +134,11 @@ function keptOf(stored: readonly StoredFields[], present: readonly KnownFields[]
   const versionKey = (each: StoredFields | KnownFields): string =>
     keyOf({ machine: each.machine, path: '' }, each.version);
   const presentVersions = new Set(present.map(versionKey));
-  const absent = stored.filter((each) => !presentVersions.has(versionKey(each)));
+  // After a later build, the first one returns as a new version, not as the unfrozen code.
+  const rebuilt = new Set(present.flatMap((each) => (each.unfrozenVersion ? [] : each.machine)));
+  const absent = stored
+    .filter((each) => !presentVersions.has(versionKey(each)))
+    .filter(({ machine, version }) => !rebuilt.has(machine) || Number.isNaN(Number(version)));
   return [...Map.groupBy(absent, ({ machine }) => machine).values()].flatMap((objects) =>
     [...Map.groupBy(objects, versionKey).values()].slice(-absentVersionsMax).flat(),
   );

@@ -184,6 +184,27 @@ for (const [kind, options] of [
     });
   });
 
+test('a first build that was refused for its field may follow a later build', async (t) => {
+  const start = starter(t, deployedNode);
+  const project = new Project(t, counter);
+  const unfrozen = project.copy();
+  unfrozen.edit('shop.ts', importOf('versions', 'shop.versions/index.js'), 'const versions = {};');
+  await start(unfrozen, adding(1));
+  const [former, grown] = ['total: 0,', 'total: 0, refunds: 0,'];
+  project.edit('shop.ts', former, grown);
+  await project.freeze();
+  await assert.rejects(start(project, adding(1)), /initial has gained refunds/);
+  project.edit('shop.ts', grown, former);
+  await project.freeze();
+  assert.equal(await start(project, adding(2)), 2);
+  project.edit('shop.ts', former, grown);
+  await project.freeze();
+  await start(project, async (node, shop) => {
+    await adding(3)(node, shop);
+    assert.deepEqual(await call(node, shop, 'state'), { total: 3, limits: {}, refunds: 0 });
+  });
+});
+
 test('calls and messages pass the frozen schemas, but authorize is that of the source', async (t) => {
   const project = new Project(t, {
     'shop.ts': `import { command, defineMachine } from 'kommander';
