@@ -477,7 +477,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'After a merge, the positions of the journal go on from those of the target.',
     profile: 'ranges',
     model: 'subscriptions',
-    seed: 3,
+    seed: 1,
     places: [{ function: 'mergedMarks', change: { replace: 'max', by: 'min' } }],
   },
   {
