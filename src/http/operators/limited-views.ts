@@ -54,7 +54,6 @@ const causesWithoutQuotes: ReadonlySet<FindingCause> = new Set([
   'no-leader',
   'writes-waiting',
   'replica-lagging',
-  'machine-shared',
   'rows-stranded',
   'sessions-filling',
   'backup-damaged',

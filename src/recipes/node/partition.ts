@@ -44,7 +44,10 @@ interface OwnMethods {
  * With a sequence, a key keeps STATE_FULL as its result. A push needs that, because it has then
  * gone on with another key, perhaps with success (`pushAlone`).
  */
-function sequenceOf({ kind }: OperationCall, options?: RecipeWriteOptions): object | undefined {
+function fixedSequenceOf(
+  { kind }: OperationCall,
+  options?: RecipeWriteOptions,
+): object | undefined {
   return kind === 'queue.push' && options?.idempotencyKey ? { sequence: 0 } : undefined;
 }
 
@@ -60,7 +63,7 @@ export function linkOf(
   const neededBy = (call: OperationCall): number => Math.max(versionMin, versionOf(call));
   const replicate: Link['write'] = (call, options) =>
     partition.replicate(call, {
-      ...sequenceOf(call, options),
+      ...fixedSequenceOf(call, options),
       ...options,
       ...urgencyOf(call),
       retry: true,
