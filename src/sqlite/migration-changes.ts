@@ -20,9 +20,17 @@ export interface Reference {
   readonly parent: KeySide | undefined;
 }
 
+/** One column of one table. */
+export interface Column {
+  readonly table: string;
+  readonly name: string;
+}
+
 /** What may have happened to the rows of one table. */
 interface Change {
   isInserted: boolean;
+  /** A statement or trigger inserts rows. `isInserted` also holds for a table that is only new. */
+  isInsertedInto: boolean;
   isDeleted: boolean;
   readonly updatedColumns: Set<string>;
 }
@@ -38,6 +46,11 @@ export class Changes {
   readonly #aliases = new Map<string, string>();
   readonly #alteredTables = new Set<string>();
   readonly #removedTables = new Set<string>();
+  readonly #droppedTables: string[] = [];
+  readonly #renamedColumns: { readonly table: string; readonly names: readonly string[] }[] = [];
+  /** The columns that get values without a write. `CREATE TABLE AS` gives them to all. */
+  readonly #filledColumns: KeySide[] = [];
+  #hasWrite = false;
   /** The conflict resolution REPLACE makes an insert or update delete rows, in triggers too. */
   #isReplacing = false;
   #unparsedDefinitions: Iterable<string>;
@@ -50,12 +63,16 @@ export class Changes {
   /** Notes a statement that is about to run. It does not matter how often it runs. */
   recordStatement({ tokens, effect }: SqlStatement): void {
     if (effect === 'read' || effect === 'none') return;
+    this.#hasWrite ||= effect === 'write';
     if (effect === 'write') return this.#noteWrite(tokens);
     const verb = wordOf(tokens[0]);
     const name = objectOf(tokens, 'table');
     if (verb === 'create') this.#noteDefinition(tokens);
     if (name === undefined) return;
+    if (verb === 'create' && wordOf(tokens[name.end]) === 'as')
+      this.#filledColumns.push({ table: name.value, columns: undefined });
     if (verb === 'drop') this.#removedTables.add(name.value);
+    if (verb === 'drop') this.#droppedTables.push(name.value);
     if (verb === 'alter') this.#noteAlteration(name.value, tokens.slice(name.end));
     else Object.assign(this.#changeOf(name.value), { isInserted: true, isDeleted: true });
   }
@@ -68,20 +85,37 @@ export class Changes {
     );
   }
 
-  /** Whether a row of a table may have a value in this ordinary column that it had not before. */
-  maySet(table: string, column: string): boolean {
+  /**
+   * The names that an ordinary column and its table may have had before the statements, as
+   * `normalizedName` spells them. The order of renames is not known, so some never existed.
+   * @returns undefined if the column may have a value that none of those had
+   */
+  originsOf({ table, name }: Column): Column[] | undefined {
     this.#followTriggers();
-    const side = { table, columns: [column] };
-    return (
-      this.isRenamed(table) ||
-      (this.isRenamed(column) && this.mayAffect(table)) ||
-      this.#changesOf(table).some((each) => each.isInserted || this.#updates(each, side))
-    );
+    const isOfTable = (each: { readonly table: string }): boolean =>
+      this.#isSameName(each.table, table);
+    const names = new Set([normalizedName(name)]);
+    // The loop also visits the names that it adds.
+    for (const known of names)
+      for (const renamed of this.#renamedColumns.filter(isOfTable))
+        if (renamed.names.includes(known)) for (const each of renamed.names) names.add(each);
+    const isFilled = this.#filledColumns
+      .filter(isOfTable)
+      .some(({ columns }) => columns?.some((each) => names.has(each)) ?? true);
+    const side = { table, columns: [name] };
+    const isWritten =
+      this.#hasWrite &&
+      this.#changesOf(table).some((each) => each.isInsertedInto || this.#updates(each, side));
+    if (isFilled || isWritten) return undefined;
+    const tables = new Set([normalizedName(table), ...[...this.#aliases].flat()]);
+    return [...tables]
+      .filter((each) => this.#isSameName(each, table))
+      .flatMap((each) => Array.from(names, (former) => ({ table: each, name: former })));
   }
 
-  /** Whether a table or a column has lost or got this name. */
-  isRenamed(name: string): boolean {
-    return [...this.#aliases.keys()].some((each) => this.#isSameName(each, name));
+  /** Whether a table may have been dropped, under any of its names. */
+  mayDrop(table: string): boolean {
+    return this.#droppedTables.some((each) => this.#isSameName(each, table));
   }
 
   /** Whether a table of this name was dropped or renamed. Another may have the name now. */
@@ -115,6 +149,7 @@ export class Changes {
       const skipped = isDelete ? 1 : word === 'update' && next === 'or' ? 2 : 0;
       const change = this.#changeOf(nameAt(tokens, at + 1 + skipped).value);
       change.isInserted ||= word === 'into';
+      change.isInsertedInto ||= word === 'into';
       change.isDeleted ||= isDelete;
       for (const column of columns) change.updatedColumns.add(column);
     }
@@ -133,6 +168,10 @@ export class Changes {
     const last = names.at(-1) ?? '';
     this.#alteredTables.add(table);
     if (words[0] === 'rename' && words[1] === 'to') this.#removedTables.add(table);
+    if (words[0] === 'rename' && words[1] !== 'to')
+      this.#renamedColumns.push({ table, names: [names.at(-3) ?? '', last] });
+    if (words[0] === 'add')
+      this.#filledColumns.push({ table, columns: [names[words[1] === 'column' ? 2 : 1] ?? ''] });
     if (words[0] === 'rename')
       this.#addAlias(words[1] === 'to' ? table : (names.at(-3) ?? ''), last);
     // A dropped column counts as updated, because it may be added again without its values.
@@ -167,6 +206,7 @@ export class Changes {
   #changeOf(table: string): Change {
     const change = this.#changes.get(table) ?? {
       isInserted: false,
+      isInsertedInto: false,
       isDeleted: false,
       updatedColumns: new Set<string>(),
     };
@@ -204,7 +244,7 @@ export class Changes {
 }
 
 /** A name in one spelling, however it was quoted. */
-function normalizedName(name: string): string {
+export function normalizedName(name: string): string {
   return name.toLowerCase().replace(/["'`]/g, '');
 }
 

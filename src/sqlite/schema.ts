@@ -73,6 +73,8 @@ export interface Table {
   readonly identity: readonly string[];
   /** The collations of the primary key in `identity`, which may differ from the columns' own. */
   readonly collations?: readonly string[];
+  /** For each column of that primary key, whether it is stored in descending order. */
+  readonly areDescending?: readonly boolean[];
   /** The terms of `ORDER BY` for the order in which the rows are stored. */
   readonly order: string;
   /** The column with the row's partition key, if the option `keys` names one. */
@@ -349,6 +351,7 @@ function tablesIn(connection: Connection, keys: SqliteOptions['keys'] = {}): Tab
       ),
       identity: wr ? primary.map((part) => quoted(part.name)) : [rowid],
       collations: wr ? primary.map((part) => quoted(part.coll)) : [],
+      areDescending: wr ? primary.map((part) => part.desc > 0) : [],
       order: wr ? terms.join() : rowid,
       key: Object.hasOwn(keys, name) ? quoted(keys[name] as string) : undefined,
     };

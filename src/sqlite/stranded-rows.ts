@@ -4,14 +4,11 @@
 
 import type { StrandedTally } from '../services/service/stranded-rows.ts';
 import { loadSqlite } from '../wal/directory/node-sqlite.ts';
-import { rowsOf } from './connection.ts';
+import { type KeyedTable, keyBatchesOf } from './key-batches.ts';
 import type { OpenDatabase } from './open-database.ts';
 import { keyAsJson, rowsPerTurn } from './ranges.ts';
 import type { Table } from './schema.ts';
 import { quoted } from './sql.ts';
-
-/** A table whose rows have partition keys. */
-export type KeyedTable = Table & { readonly key: string };
 
 /** Without `keys`, a service has no such table. */
 export function withKeys(tables: readonly Table[]): KeyedTable[] {
@@ -24,7 +21,8 @@ export function keysSql({ name, key }: KeyedTable): string {
 }
 
 /**
- * Adds the rows of `tables` to the tally.
+ * Adds the rows of `tables` to the tally. In each turn it reads `rowsPerTurn` rows, and as many more
+ * as commands have changed since the turn before. So it ends however quickly the tables grow.
  * @throws if the database is closed or changes its schema
  */
 export async function tallyRows(
@@ -36,17 +34,24 @@ export async function tallyRows(
   await database.log.runRead(async () => {
     const reader = new (loadSqlite().DatabaseSync)(database.files.path, { readOnly: true });
     try {
-      let count = 0;
-      // Each table is a read of its own, because no checkpoint of SQLite can end during one.
+      let readCount = 0;
+      let allowedCount = rowsPerTurn;
       for (const table of tables)
-        for (const { text } of rowsOf(reader.prepare(keysSql(table)))) {
-          tally.add(table.name, JSON.parse(text as string) as string);
-          if (++count % rowsPerTurn !== 0) continue;
+        for (const keys of keyBatchesOf(reader, table)) {
+          for (const key of keys) tally.add(table.name, key);
+          readCount += keys.length;
+          if (readCount < allowedCount) continue;
+          const changeCount = changeCountOf(database);
           await database.yieldTurn();
           database.connection.check();
+          allowedCount += rowsPerTurn + changeCountOf(database) - changeCount;
         }
     } finally {
       reader.close();
     }
   });
+}
+
+function changeCountOf({ connection }: OpenDatabase): number {
+  return connection.prepareInternal('SELECT total_changes() AS count').get()?.count as number;
 }

@@ -84,6 +84,29 @@ const swapping: Change = {
     ALTER TABLE accounts RENAME old TO email`,
 };
 
+const refunds = `CREATE TABLE refunds (id TEXT);
+  CREATE TRIGGER noted AFTER INSERT ON refunds BEGIN INSERT INTO accounts VALUES (NEW.id, ''); END`;
+/** No statement of these can fail on a row, or give it another key. */
+const harmless: Change[] = [
+  renaming,
+  {
+    schema: 'CREATE TABLE accounts (owner TEXT, mail TEXT)',
+    keys: { accounts: 'owner' },
+    migrate:
+      'ALTER TABLE accounts RENAME id TO owner; ALTER TABLE accounts RENAME email TO mail; ALTER TABLE accounts DROP mail; ALTER TABLE accounts ADD mail TEXT',
+  },
+  {
+    schema: `${emails}; ${accounts}`,
+    keys: { emails: 'id', accounts: 'id' },
+    migrate: `${renaming.migrate}; ${accounts}`,
+  },
+  { schema: `${accounts}; ${refunds}`, keys: { accounts: 'id', refunds: 'id' }, migrate: refunds },
+];
+const keepingKeys: Change[] = [
+  ...harmless,
+  { ...renaming, migrate: `${renaming.migrate}; UPDATE emails SET email = '' WHERE rowid = 1` },
+];
+
 /** A replica without a node takes any key. */
 function open({ write }: SqliteReplica, id: string, email: string): Promise<unknown> {
   return write((db) => db.run('INSERT INTO accounts VALUES (?, ?)', id, email), id);
@@ -101,6 +124,18 @@ for (const way of ways) {
       swapping,
       { keys: { accounts: 'email' } },
       { migrate: 'UPDATE accounts SET id = email' },
+      { ...renaming, keys: { emails: 'email' } },
+      { ...renaming, migrate: `UPDATE accounts SET id = email; ${renaming.migrate}` },
+      { ...renaming, migrate: `${renaming.migrate}; UPDATE emails SET id = email` },
+      {
+        schema: 'CREATE TABLE accounts (old TEXT, id TEXT)',
+        migrate: 'ALTER TABLE accounts RENAME id TO old; ALTER TABLE accounts RENAME email TO id',
+      },
+      {
+        schema: 'CREATE TABLE accounts (id TEXT)',
+        migrate: `CREATE TABLE other AS SELECT email AS id FROM accounts; DROP TABLE accounts;
+          ALTER TABLE other RENAME TO accounts`,
+      },
       {
         migrate: `CREATE VIEW v AS SELECT 1; CREATE TRIGGER t INSTEAD OF INSERT ON v
           BEGIN UPDATE accounts SET (id) = (email); END; INSERT INTO v VALUES (1); DROP VIEW v`,
@@ -119,6 +154,35 @@ for (const way of ways) {
     }
   });
 
+  test(`a dry run ${way} fails if the key column is replaced by one with a default`, async () => {
+    const column = `id TEXT DEFAULT '${foreign}'`;
+    const changes: Change[] = [
+      {
+        schema: `CREATE TABLE accounts (old TEXT, email TEXT, ${column})`,
+        migrate: `ALTER TABLE accounts RENAME id TO old; ALTER TABLE accounts ADD ${column}`,
+      },
+      {
+        schema: `CREATE TABLE accounts (email TEXT, ${column})`,
+        migrate: `ALTER TABLE accounts DROP id; ALTER TABLE accounts ADD COLUMN ${column}`,
+      },
+    ];
+    for (const change of changes) {
+      await using replica = await replicaOf(keyed, change, way);
+      await open(replica, own, '');
+      await assert.rejects(dryRun(replica), strands, change.migrate);
+      assert.deepEqual((await replica.machine.agenda())._migrations?.canFail, [true]);
+    }
+  });
+
+  test(`a dry run ${way} reads no key of rows that only get new names`, async () => {
+    const unread = { ...lower, has: () => assert.fail('a key was read') };
+    for (const change of keepingKeys) {
+      await using replica = await replicaOf(keyed, change, way);
+      await open(replica, own, foreign);
+      await dryRun(replica, unread);
+    }
+  });
+
   test(`a dry run ${way} accepts the rows that were stranded before, but no more`, async () => {
     const outcomes: [Change, boolean][] = [
       [renaming, true],
@@ -130,6 +194,10 @@ for (const way of ways) {
         false,
       ],
       [copying('id'), false],
+      [
+        { ...copying('id'), migrate: `${copying('id').migrate}; DROP TABLE accounts; ${accounts}` },
+        true,
+      ],
     ];
     for (const [change, passes] of outcomes) {
       await using replica = await replicaOf(keyed, change, way);
@@ -150,12 +218,40 @@ test('the first keys of a service are checked, and a service without keys is not
   await unkeyed.machine.tryVersion(2, false, lower);
 });
 
+test('a dry run follows a table through several versions', async () => {
+  for (const [update, passes] of [
+    ['', true],
+    ['UPDATE accounts SET id = email;', false],
+  ] as const) {
+    const second = defineMachine({
+      version: 2,
+      previous: defineMachine({ initial: sqlite(keyed), ...anything }),
+      initial: sqlite({ schema: emails, keys: { emails: 'id' } }),
+      migrate: `${update} ${renaming.migrate}`,
+      ...anything,
+    });
+    const third = defineMachine({
+      version: 3,
+      previous: second,
+      initial: sqlite({ schema: emails.replace('id', 'owner'), keys: { emails: 'owner' } }),
+      migrate: 'ALTER TABLE emails RENAME id TO owner',
+      ...anything,
+    });
+    await using replica = sqliteReplica(third, mkdtempSync(join(root, 'replica-')));
+    await replica.switchTo(1);
+    await open(replica, own, foreign);
+    const range = passes ? { ...lower, has: () => assert.fail('a key was read') } : lower;
+    const dryRun = async (): Promise<void> => await replica.machine.tryVersion(3, true, range);
+    await (passes ? dryRun() : assert.rejects(dryRun(), strands));
+  }
+});
+
 test('harmless statements get a final dry run only if they can change keys', async () => {
   const index = 'CREATE INDEX by_email ON accounts (email)';
   const outcomes: [Change, boolean][] = [
     [{ keys: { accounts: 'email' } }, true],
     [swapping, true],
-    [renaming, true],
+    ...harmless.map((change): [Change, boolean] => [change, false]),
     [{}, false],
     [{ schema: `${accounts}; ${index}`, migrate: index }, false],
     [{ ...copying('email'), migrate: emails }, false],
