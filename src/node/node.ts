@@ -251,7 +251,7 @@ export function nodeOf(layers: Layers): KommanderNode {
     _migrateFirst: (order, options) => migrateFirst(layers.api, order, options),
     _timeMs: () => layers.time.steadyClock.wallMs(),
     _life: layers.lifecycle,
-    _lacksQuorum: (partitionId) => lacksQuorum(layers.replicas, partitionId),
+    _lacksQuorum: (...given) => lacksQuorum(layers.replicas, ...given),
     // oxlint-disable-next-line typescript/no-deprecated -- This implements it.
     changeMembership: async (partitionId, changes, given) => {
       const { forward: mayForward = true, ...options } = checkedOptions(given);

@@ -1,6 +1,6 @@
 // Decides whether a peer's absence is expected, and so no warning in the log: the peer may still be
-// starting, or has announced a graceful stop. Only the log depends on this. For elections,
-// `explain` and the metrics, a peer that is away is away.
+// starting, or has announced a graceful stop. A node that closes does not wait for a quorum of
+// such peers either. For elections, `explain` and the metrics, a peer that is away is away.
 
 import { extensible, nothing } from '../../base/codec.ts';
 import { nextTurn } from '../../base/sleep.ts';

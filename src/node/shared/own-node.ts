@@ -10,6 +10,11 @@ export function isCutOff(node: KommanderNode): boolean {
   return (node as OwnNode)._lacksQuorum?.() === true;
 }
 
+/** As `isCutOff`, but nodes that have shut down gracefully count as lost at once. */
+export function isLeftAlone(node: KommanderNode): boolean {
+  return (node as OwnNode)._lacksQuorum?.(undefined, true) === true;
+}
+
 /** The list of what is attached to the node and closes with it. */
 export function lifeOf(node: KommanderNode): Life {
   return must((node as OwnNode)._life, 'every node of the library has a life');

@@ -90,7 +90,7 @@ export function nodeProxy(parts: ProxyParts): KommanderNode {
     _migrateFirst: (...given) => thread.call('_migrateFirst', given),
     _timeMs: () => settings.clock.monotonicMs() + Number(Atomics.load(thread.timeOffsetMs, 0)),
     _life: lifecycle,
-    _lacksQuorum: (id) => view.lacksQuorum(id),
+    _lacksQuorum: (...given) => view.lacksQuorum(...given),
     // oxlint-disable-next-line typescript/no-deprecated -- This implements it.
     changeMembership: proxied('changeMembership'),
     createPartition: proxied('createPartition'),

@@ -83,9 +83,9 @@ export class View {
    * It never throws, because timers call it. If the node's thread does not answer, there is no
    * quorum.
    */
-  lacksQuorum(partitionId: PartitionId | undefined): boolean {
+  lacksQuorum(partitionId?: PartitionId, countsStops?: boolean): boolean {
     try {
-      return this.#thread.callSync('lacksQuorum', partitionId);
+      return this.#thread.callSync('lacksQuorum', partitionId, countsStops);
     } catch (error) {
       if (!isKommanderError(error)) throw error;
       return true;

@@ -111,7 +111,7 @@ async function open(): Promise<Picture> {
     ...newsHandlers(channel, layers, leaderNews),
     ...holdHandlers(node),
     ask: (name, given): unknown => Reflect.apply(node[name], node, given),
-    lacksQuorum: (partitionId) => lacksQuorum(layers.replicas, partitionId),
+    lacksQuorum: (...given) => lacksQuorum(layers.replicas, ...given),
     picture: () => pictureOf(layers, node),
     listen: (name, isWanted) => notices.listen(layers, name, isWanted),
     wantDurations: (isWanted) => notices.wantDurations(layers, isWanted),

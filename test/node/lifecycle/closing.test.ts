@@ -300,3 +300,41 @@ test('a node that has stopped sends nothing more, also when it is closed', async
   assert.equal(send.mock.callCount(), 0);
   await cluster.drive(writing);
 });
+
+test('a leader that is left alone answers the writes that its peers have stored, and waits for no other', async () => {
+  for (const slowPart of ['disk', 'machine']) {
+    const applying = Promise.withResolvers<void>();
+    const machine = (nodeId: string): StateMachine => ({
+      apply: () => (nodeId === 'a' && slowPart === 'machine' ? applying.promise : undefined),
+    });
+    await using cluster = nodeCluster({ machine });
+    await cluster.openAll();
+    await cluster.makeLeader('a');
+    // With one peer alone, the entry needs the leader's own copy.
+    await cluster.close('c');
+    if (slowPart === 'disk') cluster.seat('a').disk.hold();
+    const write = (): Promise<string> =>
+      cluster
+        .node('a')
+        .replicate(1, 'put', text('x'))
+        .then(() => 'ok', codeOf);
+    const stored = [write()];
+    await cluster.run(5);
+    // The machine finishes its present batch in any case, so this write is in the next one.
+    if (slowPart === 'machine') stored.push(write());
+    await cluster.run(5);
+    await cluster.close('b');
+    const [lost, beganMs] = [write(), cluster.time.monotonicMs()];
+    const closing = cluster.node('a').close();
+    await cluster.run(20);
+    cluster.seat('a').disk.release();
+    applying.resolve();
+    await cluster.drive(closing);
+    assert.deepEqual(
+      [...new Set(await Promise.all(stored)), await lost],
+      ['ok', 'NODE_CLOSED'],
+      slowPart,
+    );
+    assert.ok(cluster.time.monotonicMs() - beganMs < electionMs, slowPart);
+  }
+});

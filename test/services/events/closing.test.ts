@@ -54,6 +54,39 @@ test('a node without a quorum does not wait for its consumers (slow)', async () 
   assert.ok((await closingMs(cluster)) < handOverMsMax / 2);
 });
 
+/** Closes all nodes together, while the leader's consumer handles an event. @returns the time */
+async function closeAllMs(handle: (cluster: Cluster) => unknown): Promise<number> {
+  await using cluster = await outbox({ nodes: 3 });
+  await cluster.makeLeader('b');
+  const { seen } = cluster.consume(() => handle(cluster), { nodeId: 'b', leaseMs });
+  await cluster.send('say', ['a1']);
+  await cluster.until(() => seen.length > 0, 'the first event');
+  const others = Promise.all(['a', 'c'].map((nodeId) => cluster.node(nodeId).close()));
+  const ms = await closingMs(cluster);
+  await cluster.drive(others);
+  return ms;
+}
+
+test('when all nodes close together, they wait for a handler, but not for a quorum (slow)', async () => {
+  const ms = await closeAllMs(({ time }) => sleep(time, 400));
+  assert.ok(ms > 350 && ms < 600, `${ms} ms`);
+});
+
+test('when all nodes close together, the write of a handler fails at once (slow)', async () => {
+  let code: unknown;
+  const ms = await closeAllMs(async ({ time, node, machine }) => {
+    await sleep(time, 50);
+    const writing = node('b').service(machine).say('b1');
+    code = await writing.catch((error) => error.code);
+  });
+  assert.deepEqual([code, ms < 300], ['NODE_CLOSED', true], `${ms} ms`);
+});
+
+test('when all nodes close together, a handler that hangs is waited for only briefly (slow)', async () => {
+  const ms = await closeAllMs(() => new Promise(() => {}));
+  assert.ok(ms >= handOverLimits.aloneMs && ms < handOverLimits.aloneMs + 200, `${ms} ms`);
+});
+
 test('a handler that closes its node does not wait for itself (slow)', async () => {
   let ms: number | undefined;
   await using cluster = await busyCluster(async (own) => {

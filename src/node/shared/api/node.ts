@@ -587,7 +587,7 @@ export interface OwnNode extends KommanderNode {
   readonly _life?: Life;
   /**
    * For clean stops: whether a quorum of the partition, or else of every partition, has been out of
-   * reach for two election timeouts.
+   * reach for two election timeouts. With `countsStops`, nodes that have shut down count at once.
    */
-  readonly _lacksQuorum?: (partitionId?: PartitionId) => boolean;
+  readonly _lacksQuorum?: (partitionId?: PartitionId, countsStops?: boolean) => boolean;
 }

@@ -9,7 +9,7 @@ import { onAbort } from '../../../../base/on-abort.ts';
 import { partOf } from '../../../../base/parts.ts';
 import { waitAtMost, waitUnless } from '../../../../base/wait-unless.ts';
 import type { Attachment } from '../../../shared/index.ts';
-import { isCutOff } from '../../../shared/index.ts';
+import { isCutOff, isLeftAlone } from '../../../shared/index.ts';
 import type { Owner } from '../calls/typed-handles.ts';
 
 /** How long a node that closes waits for its consumers. */
@@ -21,6 +21,8 @@ export const handOverLimits = {
    * the node, or from an iterator that was abandoned, so those wait in vain.
    */
   loopMs: 2_000,
+  /** For both, if a majority shuts down too, so that their progress cannot be stored. */
+  aloneMs: 2_000,
 } as const;
 
 /** One call of `consume`, or of `subscribe` with the option `consumer`. */
@@ -91,8 +93,8 @@ export function beginRun(
 function newRuns({ node, timing: { clock } }: Owner): Runs {
   const all: Runs['all'] = new Map();
   const closed = Promise.withResolvers<void>();
-  const cannotWrite = (): boolean =>
-    isCutOff(node) || node.status({ limit: 0 }).state !== 'running';
+  const hasStopped = (): boolean => node.status({ limit: 0 }).state !== 'running';
+  let lastWait: Promise<unknown> | undefined;
   return {
     all,
     closed: closed.promise,
@@ -100,9 +102,17 @@ function newRuns({ node, timing: { clock } }: Owner): Runs {
       const caller = handlingRun?.getStore()?.run;
       const waits = [...all].flatMap(([run, wait]) => (run === caller ? [] : wait));
       for (const run of all.keys()) run.abort();
-      if (cannotWrite()) return;
-      await waitUnless(clock, Promise.all(waits.map((wait) => wait())), cannotWrite);
+      if (isCutOff(node) || hasStopped()) return;
+      const ended = Promise.all(waits.map((wait) => wait()));
+      lastWait = waitAtMost(clock, handOverLimits.aloneMs, ended);
+      await waitUnless(clock, ended, () => isLeftAlone(node) || hasStopped());
     },
-    afterClose: () => closed.resolve(),
+    // A node that was left alone closes first, which fails the calls that its handlers wait for.
+    async afterClose() {
+      closed.resolve();
+      const alive = clock.keepAlive?.();
+      await lastWait;
+      alive?.cancel();
+    },
   };
 }
