@@ -13,6 +13,8 @@ export interface LedPartition extends PlacedPartition {
   readonly loadLevel: number;
   /** The partition counts towards the load of its nodes, but cannot be changed now. */
   readonly isFixed: boolean;
+  /** Its leader changes only if the placement rules take that node's replica away. */
+  readonly keepsLeader?: boolean;
   /**
    * The nodes that the partition has lately left because of their load. It does not return merely
    * to even out numbers.

@@ -289,3 +289,16 @@ test('a host with several voters is a problem, and the text tells whether the qu
   assert.equal(hostProblem([node('a'), node('b')]), undefined);
   assert.deepEqual(siblingsOf(node('a'), [node('b')]), []);
 });
+
+test('a partition that keeps its leader stays on a slow node, and is still repaired', () => {
+  const nodes = [node('a', { state: 'slow' }), 'b', 'c', 'd'];
+  const layout = layoutOf(nodes, 8, (at) => ({ keepsLeader: at < 6, loadLevel: at % 3 }));
+  const end = settle(layout);
+  const kept = end.partitions.filter(({ leader }) => leader === 'a');
+  assert.deepEqual(
+    kept.map(({ partitionId }) => partitionId),
+    [1, 2, 3, 4, 5, 6],
+  );
+  const lacking = layoutOf(nodes, 1, () => ({ keepsLeader: true, voters: ['a', 'b'] }));
+  assert.equal(settle(lacking).partitions[0]?.voters.length, 3);
+});

@@ -141,7 +141,7 @@ function firstRequiredMove(draft: LayoutDraft, kind: MoveKind): Move | undefined
 function requiredLeaderMove(draft: LayoutDraft, partition: LedPartition): Move | undefined {
   const voters = votersOf(draft.nodes, partition);
   const from = voters.find(({ nodeId }) => nodeId === partition.leader);
-  if (from === undefined || !isAvailable(from)) return undefined;
+  if (from === undefined || !isAvailable(from) || partition.keepsLeader) return undefined;
   const better = voters.filter((node) => leadershipPriority(node) > leadershipPriority(from));
   const to = bestLeader(draft, partition, better);
   if (to === undefined) return undefined;
@@ -276,6 +276,7 @@ function isAllowed(
   { kind, from, to }: Imbalance,
   partition: LedPartition,
 ): boolean {
+  if (partition.keepsLeader && from.nodeId === partition.leader) return false;
   // A partition does not return to a node that it has lately left because of load.
   if (partition.recentlyLeft.some((each) => each.kind === kind && each.nodeId === to.nodeId))
     return false;

@@ -78,6 +78,8 @@ const healthLimits = {
   /** A node lags if its delay exceeds this multiple of the others' median, plus `delayMin`. */
   lagFactor: 3,
   delayMin: 0.02,
+  /** A sync takes several turns of the event loop, and a tick is late by half a turn on average. */
+  syncDelaysMax: 8,
   strikesMax: 3,
   probationMin: 60,
   probationMax: 3_840,
@@ -97,6 +99,13 @@ export function lagOf(
       (samples.get(nodeId)?.[part] ?? 0) > healthLimits.lagFactor * median + healthLimits.delayMin
     );
   });
+}
+
+/** Whether a node's syncs lag by more than its event loop can explain. */
+export function isDiskLagging(samples: ReadonlyMap<NodeId, Delays>, nodeId: NodeId): boolean {
+  const { disk = 0, eventLoop = 0 } = samples.get(nodeId) ?? {};
+  const own = { disk: disk - healthLimits.syncDelaysMax * eventLoop, eventLoop };
+  return lagOf(new Map(samples).set(nodeId, own), nodeId) === 'disk';
 }
 
 /**

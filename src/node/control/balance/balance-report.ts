@@ -154,6 +154,9 @@ function partitionProblems(control: Control, surveyed: Survey, moves: readonly M
     note(id, surveyed.watch.partitions.get(id)?.failure?.reason);
   for (const partition of surveyed.partitions)
     note(partition.partitionId, placementShortage(surveyed.nodes, partition));
+  for (const { partitionId, keepsLeader } of surveyed.partitions)
+    if (keepsLeader)
+      note(partitionId, 'its slow leader stays, because a move would abort a leader task');
   note(0, hostProblem(surveyed.systemVoters));
   for (const partition of surveyed.partitions)
     note(partition.partitionId, hostProblem(votersOf(surveyed.nodes, partition)));

@@ -10,6 +10,7 @@ import {
   averaged,
   type Delays,
   goodHealth,
+  isDiskLagging,
   lagOf,
   nextHealth,
   nextHeats,
@@ -31,6 +32,7 @@ import type {
   WatchedPartition,
 } from '../state/balance.ts';
 import type { Control } from '../state/context.ts';
+import { partitionsKept } from './leader-tasks.ts';
 import { policyOf } from './policy.ts';
 import { collectReports, nowElections, placedNodes, type Reports } from './reports.ts';
 
@@ -70,8 +72,9 @@ export async function survey(control: Control): Promise<Survey> {
   const askedAt = nowElections(control);
   const queued = [...watchOf(control).queue];
   const reports = await collectReports(control, backgroundOperation(control).limits, true);
+  watchNodes(control, watchOf(control), reports);
+  const keptIds = await partitionsKept(control, watchOf(control), reports);
   const watch = watchOf(control);
-  watchNodes(control, watch, reports);
   for (const id of watch.partitions.keys())
     if (!control.cluster.map.entries.has(id)) watch.partitions.delete(id);
   const ledIds = watchPartitions(watch, reports, askedAt);
@@ -79,7 +82,7 @@ export async function survey(control: Control): Promise<Survey> {
   const nodes = placedNodes(control, reports, system).map((node) =>
     withHealth(watch, node, askedAt),
   );
-  const partitions = ledPartitions(control, { watch, ledIds, nodes });
+  const partitions = ledPartitions(control, { watch, ledIds, nodes }, keptIds);
   const systemVoters = nodes.filter(({ nodeId }) => system.voters.includes(nodeId));
   const isSteady = system.readmitting.length === 0 && !system.isJoint;
   const demotion = isSteady ? demotionOf(control, systemVoters) : undefined;
@@ -102,6 +105,7 @@ function watchNodes(control: Control, watch: Watch, reports: Reports): void {
       lastSeenAt: now,
       meters: undefined,
       health: goodHealth,
+      diskHealth: goodHealth,
     };
     if (reports.has(nodeId)) node.lastSeenAt = now;
     watch.nodes.set(nodeId, node);
@@ -121,6 +125,7 @@ function watchNodes(control: Control, watch: Watch, reports: Reports): void {
     const slowComponent = lagOf(samples, nodeId);
     const wasSlow = now < node.health.slowUntil;
     node.health = nextHealth(node.health, slowComponent !== undefined, now);
+    node.diskHealth = nextHealth(node.diskHealth, isDiskLagging(samples, nodeId), now);
     if (!wasSlow && now < node.health.slowUntil)
       control.observe({
         level: 'warn',
@@ -210,6 +215,7 @@ function sample(watched: WatchedPartition, now: number): void {
 function ledPartitions(
   control: Control,
   { watch, ledIds, nodes }: Pick<Survey, 'watch' | 'ledIds' | 'nodes'>,
+  keptIds: ReadonlySet<PartitionId>,
 ): LedPartition[] {
   const isLost = (nodeId: NodeId): boolean =>
     nodes.some((node) => node.nodeId === nodeId && node.isLost);
@@ -244,6 +250,7 @@ function ledPartitions(
       loadLevel,
       recentlyLeft,
       isFixed,
+      keepsLeader: keptIds.has(partitionId),
     });
   }
   return partitions;

@@ -64,6 +64,8 @@ export interface WatchedNode {
   /** The meters with which the present sample began. */
   meters: Meters | undefined;
   health: Health;
+  /** As `health`, but only by what the disk adds to the delays of the event loop. */
+  diskHealth: Health;
   /** Until when it is passed over, after it has failed to take a replica. */
   passedOverUntil?: number;
 }
