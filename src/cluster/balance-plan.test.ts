@@ -302,3 +302,16 @@ test('a partition that keeps its leader stays on a slow node, and is still repai
   const lacking = layoutOf(nodes, 1, () => ({ keepsLeader: true, voters: ['a', 'b'] }));
   assert.equal(settle(lacking).partitions[0]?.voters.length, 3);
 });
+
+test('no repair and no even spread gives a node a partition whose machine it lacks', () => {
+  const lackedMachines = ['shop'];
+  const others = [node('d', { lackedMachines }), node('e', { lackedMachines, role: 'learner' })];
+  for (const replicationFactor of [0, 3, 4]) {
+    const changesOf = (at: number) => ({ replicationFactor, machine: at < 4 ? 'shop' : 'mail' });
+    const { partitions } = settle(layoutOf(['a', 'b', 'c', ...others], 8, changesOf));
+    for (const nodeId of ['d', 'e']) {
+      const held = partitions.filter((each) => [...each.voters, ...each.learners].includes(nodeId));
+      assert.deepEqual([...new Set(held.map(({ machine }) => machine))], ['mail']);
+    }
+  }
+});

@@ -25,6 +25,7 @@ import type { MemberRole } from './member-plan.ts';
 import {
   addTo,
   canElect,
+  hasMachine,
   isAvailable,
   lowestRanked,
   mayVote,
@@ -182,8 +183,8 @@ function bestLeader(
 }
 
 function requiredReplicaMove(draft: LayoutDraft, partition: LedPartition): Move | undefined {
-  const { voters, learners, replicationFactor, labels } = partition;
-  const shape = `${voters} ${learners} ${replicationFactor} ${labels}`;
+  const { voters, learners, replicationFactor, labels, machine } = partition;
+  const shape = `${voters} ${learners} ${replicationFactor} ${labels} ${machine}`;
   if (draft.validCombinations.has(shape)) return undefined;
   const voterChange = voterRepair(draft, partition);
   if (voterChange !== undefined) return replicaMove(draft, partition, voterChange);
@@ -280,6 +281,7 @@ function isAllowed(
   // A partition does not return to a node that it has lately left because of load.
   if (partition.recentlyLeft.some((each) => each.kind === kind && each.nodeId === to.nodeId))
     return false;
+  if (!hasMachine(to, partition)) return false;
   const isVoter = partition.voters.includes(to.nodeId);
   if (kind === 'leader')
     return isVoter && leadershipPriority(to) >= Math.max(1, leadershipPriority(from));

@@ -14,9 +14,9 @@ import type { MemberRole } from './member-plan.ts';
 import {
   bestVoters,
   canElect,
+  canTake,
   hasLabels,
   hasReachableMajority,
-  isAvailable,
   lowestRanked,
   mayVote,
   type Nodes,
@@ -36,7 +36,7 @@ export type Repair = Pick<Move, 'from' | 'to' | 'roles' | 'reason'>;
 export function voterRepair(all: Nodes, partition: PlacedPartition): Repair | undefined {
   const present = votersOf(all.nodes, partition);
   const best = bestVoters(all, partition);
-  const to = best.find((node) => !present.includes(node) && isAvailable(node));
+  const to = best.find((node) => !present.includes(node) && canTake(node, partition));
   const withNewVoter = to === undefined ? present : [...present, to];
   const surplus =
     withNewVoter.length > best.length ? present.filter((node) => !best.includes(node)) : [];
@@ -85,7 +85,7 @@ export function learnerRepair({ nodes }: Nodes, partition: PlacedPartition): Rep
   for (const node of nodes) {
     const { nodeId } = node;
     const role = roleIn(partition, nodeId);
-    if (role === 'none' && lacksLearner(nodes, node, partition) && isAvailable(node)) {
+    if (role === 'none' && lacksLearner(nodes, node, partition) && canTake(node, partition)) {
       const reason = `${nodeId} is a learner of the cluster`;
       return { from: undefined, to: nodeId, roles: new Map([[nodeId, 'learner']]), reason };
     }

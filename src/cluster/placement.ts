@@ -35,6 +35,8 @@ export interface PlacedNode extends Site {
   /** It has lately failed to take a replica, and gets one only if no other node can. */
   readonly isPassedOver?: boolean;
   readonly electionPriority: number;
+  /** The names of the cluster's machines that it was not given. */
+  readonly lackedMachines?: readonly string[] | undefined;
 }
 
 /** A placement, completed by the settings of the cluster. */
@@ -48,6 +50,8 @@ export interface PlacedPartition extends Demand {
   readonly partitionId: PartitionId;
   readonly voters: readonly NodeId[];
   readonly learners: readonly NodeId[];
+  /** The name of its machine, if that has one. */
+  readonly machine?: string;
 }
 
 /** A number for each node; 0 for one that is missing. */
@@ -82,6 +86,16 @@ export function shouldLearn(node: PlacedNode, { labels }: Demand): boolean {
 /** Whether the node can take a replica now. */
 export function isAvailable({ state }: PlacedNode): boolean {
   return state === 'healthy' || state === 'slow';
+}
+
+/** Whether the node could run a replica of the partition, as far as is known. */
+export function hasMachine({ lackedMachines }: PlacedNode, { machine }: PlacedPartition): boolean {
+  return machine === undefined || lackedMachines?.includes(machine) !== true;
+}
+
+/** Whether the node can take a replica of this partition now. */
+export function canTake(node: PlacedNode, partition: PlacedPartition): boolean {
+  return isAvailable(node) && hasMachine(node, partition);
 }
 
 export function hasReachableMajority(voters: readonly PlacedNode[]): boolean {
@@ -168,7 +182,7 @@ function unfitness(
   partition: PlacedPartition,
 ): number {
   if (!partition.voters.includes(node.nodeId)) {
-    if (!isAvailable(node)) return 4;
+    if (!canTake(node, partition)) return 4;
     return node.isPassedOver ? 2 : 0;
   }
   if (node.isLost && (partition.replicationFactor > 0 || siblingsOf(node, nodes).length > 0))

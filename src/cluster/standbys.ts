@@ -37,7 +37,7 @@ export const replacedElections = 10;
 export interface SurveyedNode extends PlacedNode {
   /** Its option `voters`; undefined if it has none, or has not told. */
   readonly wantedCount: number | undefined;
-  /** Its options allow it to take a vote. */
+  /** Its options allow it to take a vote, and have the machines for that. */
   readonly isWilling: boolean;
   readonly isCaughtUp: boolean;
   /** It is shutting down. */

@@ -8,6 +8,7 @@ import { planBalance } from '../../../cluster/balance-plan.ts';
 import { hostProblem } from '../../../cluster/hosts.ts';
 import { mapLimits } from '../../../cluster/partition-map.ts';
 import {
+  hasMachine,
   lostAfterTimeouts,
   nodeStates,
   type PlacedNode,
@@ -17,6 +18,7 @@ import { placementShortage, votersOf } from '../../../cluster/placement-repair.t
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
 import type { BalanceReport, BalanceStep, NodeLoad } from '../../shared/index.ts';
+import { lackReason } from '../members/code-check.ts';
 import { backgroundOperation, pause, systemPartition } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 import { afterQueued, moveLimits, stepOf } from './move-queue.ts';
@@ -157,6 +159,10 @@ function partitionProblems(control: Control, surveyed: Survey, moves: readonly M
   for (const { partitionId, keepsLeader } of surveyed.partitions)
     if (keepsLeader)
       note(partitionId, 'its slow leader stays, because a move would abort a leader task');
+  for (const node of surveyed.nodes.filter(({ role }) => role !== 'none'))
+    for (const partition of surveyed.partitions)
+      if (!hasMachine(node, partition))
+        note(partition.partitionId, lackReason(node.nodeId, partition.machine));
   note(0, hostProblem(surveyed.systemVoters));
   for (const partition of surveyed.partitions)
     note(partition.partitionId, hostProblem(votersOf(surveyed.nodes, partition)));

@@ -20,6 +20,7 @@ import { lastingMembers, membersRefused } from '../../../cluster/member-plan.ts'
 import {
   type FirstReplicas,
   isEverywhere,
+  machineField,
   type Placement,
 } from '../../../cluster/partition-map.ts';
 import {
@@ -259,7 +260,8 @@ export async function placedGoal(operation: Operation, goal: Goal): Promise<Plac
     const cachedChoice = choices.get(partitionId);
     if (cachedChoice?.fingerprint === fingerprint) return cachedChoice.roles;
     const demand = demandOf(control.cluster.map.policy, placement);
-    const partition = { ...demand, partitionId, voters, learners };
+    const machine = machineField(control.cluster.map, partitionId);
+    const partition = { ...demand, ...machine, partitionId, voters, learners };
     const roles = placedRoles({ nodes: currentNodes, votes }, partition, goal.roles);
     checkVoterRemains(partition, roles);
     // The operation need not wait for the readmissions of other nodes.

@@ -16,7 +16,7 @@ import {
   nextHeats,
 } from '../../../cluster/load.ts';
 import { lastingMembers } from '../../../cluster/member-plan.ts';
-import { changeOf } from '../../../cluster/partition-map.ts';
+import { changeOf, machineField } from '../../../cluster/partition-map.ts';
 import { demandOf, lostAfterTimeouts, type PlacedNode } from '../../../cluster/placement.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -242,6 +242,7 @@ function ledPartitions(
     const { replicationFactor, labels } = demandOf(policy, placement);
     partitions.push({
       partitionId,
+      ...machineField(control.cluster.map, partitionId),
       replicationFactor,
       labels,
       voters,

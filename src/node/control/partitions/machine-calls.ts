@@ -1,6 +1,7 @@
 // Asks the members which state machines their options configure.
 
 import { flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
+import type { PartitionMap } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { callPeer, type Topic, throwWithoutEffect } from '../../peers/index.ts';
 import { machinesMax, nameOfMachine } from '../../shared/index.ts';
@@ -43,4 +44,18 @@ export function localMachineOptions({ settings }: Control): GivenMachines {
 export function askMachines(operation: Operation, nodeId: NodeId): Promise<GivenMachines> {
   const call = { topic: machinesTopic, request: undefined, limits: roundTripLimits(operation) };
   return callPeer(operation.control.peers, nodeId, call).catch(throwWithoutEffect);
+}
+
+/** A node without any machine runs the partitions of the option `stateMachine` as plain logs. */
+export function servesUnnamed({ hasStateMachine, names }: GivenMachines): boolean {
+  return hasStateMachine || names.length === 0;
+}
+
+/** The names of the cluster's machines that a node with these options cannot run. */
+export function namesLackedBy(given: GivenMachines, { machines }: PartitionMap): string[] {
+  return machines.flatMap((name, space) =>
+    name === undefined || given.names.includes(name) || (space === 0 && given.hasStateMachine)
+      ? []
+      : name,
+  );
 }

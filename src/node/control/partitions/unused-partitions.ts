@@ -9,7 +9,7 @@ import { isMajority } from '../../../raft/quorum.ts';
 import { orNoAnswer } from '../../peers/index.ts';
 import { findMembers } from '../members/member-lookup.ts';
 import { type Operation, systemPartition } from '../operation.ts';
-import { askMachines, type GivenMachines, localMachineOptions } from './machine-calls.ts';
+import { askMachines, localMachineOptions, servesUnnamed } from './machine-calls.ts';
 
 /**
  * The first partitions, if no member that answers serves them, and a majority of the voters has
@@ -20,22 +20,17 @@ import { askMachines, type GivenMachines, localMachineOptions } from './machine-
 export async function unusedPartitionIds(operation: Operation): Promise<Set<PartitionId>> {
   const { control } = operation;
   const { map, roster } = control.cluster;
-  if (!hasUnnamedKeys(map) || servesThem(localMachineOptions(control))) return new Set();
+  if (!hasUnnamedKeys(map) || servesUnnamed(localMachineOptions(control))) return new Set();
   const answers = await Promise.all(
     roster.members.map(({ nodeId }) =>
       orNoAnswer(askMachines(operation, nodeId), operation.limits),
     ),
   );
-  if (answers.some((options) => options !== undefined && servesThem(options))) return new Set();
+  if (answers.some((options) => options !== undefined && servesUnnamed(options))) return new Set();
   const { voters } = await findMembers(operation, systemPartition(control));
   const answered = roster.members.filter(
     ({ nodeId }, at) => answers[at] && voters.includes(nodeId),
   );
   // In a joint configuration these are the new voters, a majority of which has every commit.
   return new Set(isMajority(answered.length, voters) ? partitionsOfSpace(map, 0) : []);
-}
-
-/** A node without any machine runs them as plain logs. */
-function servesThem({ hasStateMachine, names }: GivenMachines): boolean {
-  return hasStateMachine || names.length === 0;
 }

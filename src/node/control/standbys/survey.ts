@@ -2,11 +2,13 @@
 // reports, which have the members of all partitions, and each member's option and state.
 
 import { lastingMembers } from '../../../cluster/member-plan.ts';
-import { changeOf } from '../../../cluster/partition-map.ts';
+import { changeOf, machineField } from '../../../cluster/partition-map.ts';
 import {
   addTo,
   type Demand,
   demandOf,
+  hasLabels,
+  hasMachine,
   type PlacedNode,
   type PlacedPartition,
   roleIn,
@@ -133,7 +135,8 @@ export function surveyedPartition(
   const { map } = control.cluster;
   const placement = map.entries.get(members.partitionId)?.placement;
   const mayGrow = changeOf(map, members.partitionId) === undefined;
-  return placement && { ...members, ...demandOf(policyOf(control), placement), mayGrow };
+  const named = { ...members, ...machineField(map, members.partitionId) };
+  return placement && { ...named, ...demandOf(policyOf(control), placement), mayGrow };
 }
 
 /**
@@ -142,12 +145,12 @@ export function surveyedPartition(
  */
 export function voterSurvey(
   control: Control,
-  { reports, system, failingNodeIds }: ClusterSurvey,
+  { reports, system, failingNodeIds, partitions }: ClusterSurvey,
   demands: readonly Demand[] = demandsOf(control),
 ): VoterSurvey {
   const members = lastingMembers(system);
   const nodes = placedNodes(control, reports, system).map((node) =>
-    surveyedNode(control, node, { system: { ...system, ...members }, failingNodeIds }),
+    surveyedNode(control, node, { system: { ...system, ...members }, failingNodeIds, partitions }),
   );
   return { nodes, voters: members.voters, leader: system.leader, demands };
 }
@@ -155,7 +158,11 @@ export function voterSurvey(
 function surveyedNode(
   control: Control,
   node: PlacedNode,
-  { system, failingNodeIds }: Pick<ClusterSurvey, 'system' | 'failingNodeIds'>,
+  {
+    system,
+    failingNodeIds,
+    partitions,
+  }: Pick<ClusterSurvey, 'system' | 'failingNodeIds' | 'partitions'>,
 ): SurveyedNode {
   const { nodeId } = node;
   const { standbys, peers, settings } = control;
@@ -172,12 +179,16 @@ function surveyedNode(
   );
   // A partition that has stopped everywhere says nothing against a standby in the others.
   const sharesTrouble = !isFailing && report?.failingIds?.some((id) => id !== 0) === true;
+  // With a vote in partition 0, it would be expected to take one in this partition too.
+  const lacksCode =
+    Boolean(node.lackedMachines?.length) &&
+    partitions.some((each) => !hasMachine(node, each) && hasLabels(node, each.labels));
   return {
     ...node,
     role: keepsRole ? node.role : roleIn(system, nodeId),
     state: isReachable ? node.state : 'unreachable',
     wantedCount: report?.wantedCount,
-    isWilling: report?.isWilling === true,
+    isWilling: report?.isWilling === true && !lacksCode,
     isCaughtUp: (report?.isBehind === false || sharesTrouble) && system.caughtUp.includes(nodeId),
     isStopping: isReachable && report?.isStopping === true,
     isLeaving: phase === 'leaving',

@@ -8,6 +8,7 @@
 
 import { isKommanderError } from '../../../../base/errors.ts';
 import { partitionBusy, partitionRefused } from '../../../../cluster/map-commands.ts';
+import { membersRefused } from '../../../../cluster/member-plan.ts';
 import type { NodeId } from '../../../../ports/transport.ts';
 import type { PartitionId } from '../../../../ports/wal.ts';
 import { callPeer, poll } from '../../../peers/index.ts';
@@ -17,28 +18,40 @@ import type { Replicas } from '../../state/context.ts';
 import { dryRunTopic } from './dry-runs.ts';
 import { surveyVersions } from './survey.ts';
 
+/** The nodes that are to get a replica or a vote in a partition. */
+export interface Gain {
+  readonly partitionId: PartitionId;
+  readonly nodeIds: readonly NodeId[];
+}
+
 /**
- * The reason to refuse these nodes a replica or vote in a partition: one of them reports that it
- * lacks the code of the partition's version. Undefined otherwise.
+ * @throws MEMBERSHIP_REFUSED one of the nodes reports that it has the partition's service, but not
+ *   the code of its version
  */
-export async function codeRefusal(
+export async function checkGainedVersions(
   replicas: Replicas,
-  partitionId: PartitionId,
-  nodeIds: readonly NodeId[],
-): Promise<string | undefined> {
-  if (nodeIds.length === 0 || !hasVersions(replicas, partitionId)) return undefined;
-  const versionSurvey = await surveyVersions(replicas, [partitionId]);
-  const { version } = planSwitch(versionSurvey, partitionId);
-  return missingCodeReason(versionSurvey, { partitionId, nodeIds, from: version, to: version });
+  gains: readonly Gain[],
+): Promise<void> {
+  const versioned = gains.filter(
+    ({ partitionId, nodeIds }) => nodeIds.length > 0 && hasVersions(replicas, partitionId),
+  );
+  if (versioned.length === 0) return;
+  const versionSurvey = await surveyVersions(
+    replicas,
+    versioned.map(({ partitionId }) => partitionId),
+  );
+  for (const gain of versioned) {
+    const { version } = planSwitch(versionSurvey, gain.partitionId);
+    const reason = missingCodeReason(versionSurvey, { ...gain, from: version, to: version });
+    if (reason !== undefined) throw membersRefused(gain.partitionId, reason);
+  }
 }
 
 function hasVersions({ partitions, peers }: Replicas, partitionId: PartitionId): boolean {
   return peers.releases.hasServices && partitions.get(partitionId)?.versionState !== undefined;
 }
 
-interface Need {
-  readonly partitionId: PartitionId;
-  readonly nodeIds: readonly NodeId[];
+interface Need extends Gain {
   /** The versions that are needed, both inclusive. */
   readonly from: number;
   readonly to: number;

@@ -1,0 +1,106 @@
+// Refuses a node a replica or a vote if it lacks the partition's code: the machine, or its version.
+// That replica would be stopped and never catch up, so the change would stay half made. A node that
+// does not answer is not refused, because a change may wait for its return.
+
+import type { Site } from '../../../cluster/hosts.ts';
+import {
+  type MemberStep,
+  membersRefused,
+  type PartitionMembers,
+} from '../../../cluster/member-plan.ts';
+import { machineField } from '../../../cluster/partition-map.ts';
+import { hasLabels } from '../../../cluster/placement.ts';
+import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
+import { orNoAnswer } from '../../peers/index.ts';
+import { checkGainedVersions, type Gain } from '../../replica/index.ts';
+import { nowMs } from '../../shared/index.ts';
+import type { Operation } from '../operation.ts';
+import {
+  askMachines,
+  type GivenMachines,
+  namesLackedBy,
+  servesUnnamed,
+} from '../partitions/machine-calls.ts';
+
+/** The nodes to which these steps give a replica or a vote. */
+export function gainOf(
+  { partitionId, voters, learners }: PartitionMembers,
+  steps: readonly MemberStep[],
+): Gain {
+  const nodeIds = steps.flatMap((step) => [
+    ...step.voters.filter((nodeId) => !voters.includes(nodeId)),
+    ...step.learners.filter((nodeId) => !voters.includes(nodeId) && !learners.includes(nodeId)),
+  ]);
+  return { partitionId, nodeIds: [...new Set(nodeIds)] };
+}
+
+/** The checks of one operation. */
+export class CodeCheck {
+  readonly #operation: Operation;
+  /** An answer serves all partitions, but only for an election timeout: its node may restart. */
+  readonly #answers = new Map<
+    NodeId,
+    { readonly endMs: number; readonly given: Promise<GivenMachines | undefined> }
+  >();
+
+  constructor(operation: Operation) {
+    this.#operation = operation;
+  }
+
+  /** @throws MEMBERSHIP_REFUSED, ABORTED */
+  async checkAll(gains: readonly Gain[]): Promise<void> {
+    await this.checkMachines(gains);
+    await checkGainedVersions(this.#operation.control.replicas, gains);
+  }
+
+  /** As `checkAll`, without the versions, for which all members are asked. */
+  async checkMachines(gains: readonly Gain[]): Promise<void> {
+    const needs = gains.filter(({ partitionId }) => partitionId !== 0);
+    const nodeIds = [...new Set(needs.flatMap((each) => each.nodeIds))];
+    const answers = await Promise.all(nodeIds.map((nodeId) => this.#ask(nodeId)));
+    const { map } = this.#operation.control.cluster;
+    for (const [at, nodeId] of nodeIds.entries()) {
+      const given = answers[at];
+      if (given === undefined) continue;
+      const lackedNames = namesLackedBy(given, map);
+      for (const { partitionId } of needs.filter((each) => each.nodeIds.includes(nodeId))) {
+        const { machine } = machineField(map, partitionId);
+        if (machine === undefined ? !servesUnnamed(given) : lackedNames.includes(machine))
+          throw membersRefused(partitionId, lackReason(nodeId, machine));
+      }
+    }
+  }
+
+  /**
+   * With a replication factor, a new voter of the cluster gets its replicas only later. It must have
+   * the machines of all these partitions that its labels allow it to hold.
+   */
+  async checkFutureVoter(
+    site: Pick<Site, 'nodeId' | 'labels'>,
+    ids: readonly PartitionId[],
+  ): Promise<void> {
+    const { entries } = this.#operation.control.cluster.map;
+    const allowed = ids.filter((id) => hasLabels(site, entries.get(id)?.placement.labels ?? []));
+    await this.checkMachines(
+      allowed.map((partitionId) => ({ partitionId, nodeIds: [site.nodeId] })),
+    );
+  }
+
+  #ask(nodeId: NodeId): Promise<GivenMachines | undefined> {
+    const operation = this.#operation;
+    const { control, limits } = operation;
+    const last = this.#answers.get(nodeId);
+    if (last !== undefined && nowMs(control) < last.endMs) return last.given;
+    const given = orNoAnswer(askMachines(operation, nodeId), limits);
+    this.#answers.set(nodeId, { endMs: nowMs(control) + control.settings.electionMs, given });
+    return given;
+  }
+}
+
+/** @param machine undefined for that of the option `stateMachine` */
+export function lackReason(nodeId: NodeId, machine: string | undefined): string {
+  return machine === undefined
+    ? `"${nodeId}" runs services, and lacks the option stateMachine that this partition needs; start it with the same modules and options as the other nodes`
+    : `"${nodeId}" lacks the service "${machine}"; start it with the same modules, or option machines, as the other nodes`;
+}
