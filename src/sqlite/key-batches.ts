@@ -21,7 +21,7 @@ export type KeyedTable = Table & { readonly key: string };
 /** The key as JSON, and then the columns that identify the row. */
 type Row = [key: string, ...identity: SQLInputValue[]];
 
-/** Selects `count` rows, or all for -1. `values` are the first identifying columns of an earlier row. */
+/** Selects `count` rows, or all for -1. `values` begin the identity of an earlier row. */
 type Select = (count: number, values: readonly SQLInputValue[]) => Row[];
 
 /** Yields at most `rowsPerTurn` keys at a time. */

@@ -21,8 +21,8 @@ export function keysSql({ name, key }: KeyedTable): string {
 }
 
 /**
- * Adds the rows of `tables` to the tally. In each turn it reads `rowsPerTurn` rows, and as many more
- * as commands have changed since the turn before. So it ends however quickly the tables grow.
+ * Adds the rows of `tables` to the tally. In each turn it reads `rowsPerTurn` rows, and as many
+ * more as commands have changed since the turn before. So it ends however quickly the tables grow.
  * @throws if the database is closed or changes its schema
  */
 export async function tallyRows(

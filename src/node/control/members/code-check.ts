@@ -73,8 +73,8 @@ export class CodeCheck {
   }
 
   /**
-   * With a replication factor, a new voter of the cluster gets its replicas only later. It must have
-   * the machines of all these partitions that its labels allow it to hold.
+   * With a replication factor, a new voter of the cluster gets its replicas only later. It must
+   * have the machines of all these partitions that its labels allow it to hold.
    */
   async checkFutureVoter(
     site: Pick<Site, 'nodeId' | 'labels'>,
