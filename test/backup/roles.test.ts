@@ -2,17 +2,27 @@
 // instance metadata service are one mock on loopback, and the home directory is empty.
 
 import assert from 'node:assert/strict';
-import { writeFileSync } from 'node:fs';
-import type { IncomingMessage, ServerResponse } from 'node:http';
+import { execFileSync } from 'node:child_process';
+import { once } from 'node:events';
+import { readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
+import http, { type IncomingMessage, type ServerResponse } from 'node:http';
+import https from 'node:https';
+import { type AddressInfo, connect, type Socket } from 'node:net';
 import { join } from 'node:path';
 import process from 'node:process';
+import { pipeline } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import { openStore } from '../../src/backup/stores/open.ts';
-import { type Providers, roleOf } from '../../src/backup/stores/s3-roles.ts';
+import { s3Store } from '../../src/backup/stores/s3.ts';
+import { deadlinesMs, type Providers, roleOf } from '../../src/backup/stores/s3-roles.ts';
 import { openNode } from '../../src/index.ts';
+import type { Clock } from '../../src/ports/clock.ts';
+import { inCredentialsThread } from '../../src/ports/thread-pool.ts';
 import { virtualClock } from '../../src/testing/virtual-clock.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
+import { testCertificates } from '../support/certificates.ts';
 import { runCommand } from '../support/command-line.ts';
 import { faultyProxy, s3Bucket, serveHttp, simpleS3 } from '../support/s3-servers.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -26,11 +36,20 @@ async function mockedAmazon(t: TestContext) {
   const home = temporaryDirectory(t);
   const tokenFile = join(home, 'token');
   writeFileSync(tokenFile, 'pod-token');
-  const amazon = { asked: [] as string[], signers: new Set<string>(), isRefusing: false };
+  const amazon = {
+    asked: [] as string[],
+    signers: new Set<string>(),
+    isRefusing: false,
+    /** Takes the next request instead of the usual answer. */
+    stall: undefined as ((response: ServerResponse) => void) | undefined,
+  };
   const answer = async (request: IncomingMessage, response: ServerResponse): Promise<unknown> => {
     const form = new URLSearchParams(Buffer.concat(await request.toArray()).toString());
     const token = form.get('WebIdentityToken') ?? request.headers.authorization;
     amazon.asked.push(`${request.url} ${token}`);
+    const { stall } = amazon;
+    amazon.stall = undefined;
+    if (stall !== undefined) return stall(response);
     const Expiration = new Date(systemClock.wallMs() + 3_600_000).toISOString();
     const keys = { AccessKeyId: 'role-id', SecretAccessKey: 'hush', Expiration };
     if (amazon.isRefusing)
@@ -79,7 +98,7 @@ async function mockedAmazon(t: TestContext) {
     'EKS Pod Identity': { ...agent, AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE: tokenFile },
     'a container agent': { ...agent, AWS_CONTAINER_AUTHORIZATION_TOKEN: 'pod-token' },
   };
-  return Object.assign(amazon, { roles, home });
+  return Object.assign(amazon, { roles, home, tokenFile, answer });
 }
 
 async function readOnce(): Promise<unknown> {
@@ -161,11 +180,11 @@ test('the keys of a role are renewed before they expire, and outlast a failing a
     const expiration = new Date(clock.wallMs() + 3_600_000);
     return { accessKeyId: `key-${count}`, secretAccessKey: 'hush', expiration };
   };
-  const load = async () => ({ fromHttp, fromTokenFile: () => assert.fail() });
+  const load = async () => ({ fromHttp, fromWebToken: () => assert.fail() });
   const role = (await roleOf({ ...given, clock }, task, load)) ?? assert.fail();
   const keyAfter = async (minutes: number): Promise<[string, number]> => {
     await clock.run(minutes * 60_000);
-    const [{ accessKeyId }] = await Promise.all([role(), role()]);
+    const [{ accessKeyId }] = await Promise.all([role.keys(), role.keys()]);
     await turn();
     return [accessKeyId, count];
   };
@@ -177,4 +196,191 @@ test('the keys of a role are renewed before they expire, and outlast a failing a
   assert.deepEqual(await keyAfter(56), ['key-2', 3]);
   assert.deepEqual(await keyAfter(0.25), ['key-2', 3]);
   await assert.rejects(keyAfter(4), /it is away/);
+});
+
+async function roleOnVirtualClock() {
+  const clock = virtualClock();
+  const role = await roleOf({ ...given, clock, region: 'eu-west-1' }, process.env);
+  return { clock, role: role ?? assert.fail() };
+}
+
+const sources = [
+  ['a service account of EKS', deadlinesMs.sts],
+  ['EKS Pod Identity', deadlinesMs.agent],
+] as const;
+
+for (const [kind, deadlineMs] of sources) {
+  for (const when of ['before', 'after'])
+    test(`a call for the keys of ${kind} that stalls ${when} the head is closed at its deadline (slow)`, async (t) => {
+      const amazon = await mockedAmazon(t);
+      Object.assign(process.env, amazon.roles[kind]);
+      const { clock, role } = await roleOnVirtualClock();
+      const stalled = Promise.withResolvers<ServerResponse>();
+      amazon.stall = (response) =>
+        when === 'before'
+          ? stalled.resolve(response)
+          : response.write(' ', () => stalled.resolve(response));
+      const failure = assert.rejects(role.keys(), /has not answered within \d+ ms; check/);
+      const closed = once(await stalled.promise, 'close');
+      // The application asks the same server meanwhile.
+      const held = Promise.withResolvers<ServerResponse>();
+      amazon.stall = held.resolve;
+      const own = once(http.get(String(process.env.AWS_ENDPOINT_URL)), 'response');
+      const ownResponse = await held.promise;
+      clock.advance(deadlineMs);
+      await Promise.all([failure, closed]);
+      ownResponse.end();
+      await own;
+      assert.equal((await role.keys()).accessKeyId, 'role-id');
+    });
+
+  test(`a token of ${kind} on a volume that hangs is given up, and read later (slow)`, async (t) => {
+    const amazon = await mockedAmazon(t);
+    Object.assign(process.env, amazon.roles[kind]);
+    const { clock, role } = await roleOnVirtualClock();
+    const volume = Promise.withResolvers<void>();
+    t.after(() => volume.resolve());
+    void inCredentialsThread(() => volume.promise);
+    const failure = assert.rejects(role.keys(), /token was not read within/);
+    clock.advance(deadlineMs);
+    await failure;
+    volume.resolve();
+    await role.keys();
+    assert.equal(amazon.asked.length, 1);
+  });
+
+  const skip = process.platform === 'win32';
+  test(`a token of ${kind} in a pipe takes no thread while it waits (slow)`, {
+    skip,
+  }, async (t) => {
+    const amazon = await mockedAmazon(t);
+    Object.assign(process.env, amazon.roles[kind]);
+    const { clock, role } = await roleOnVirtualClock();
+    rmSync(amazon.tokenFile);
+    execFileSync('mkfifo', [amazon.tokenFile]);
+    const failure = assert.rejects(role.keys(), /token was not read within/);
+    for (const _ of ['found', 'opened']) await inCredentialsThread(() => turn());
+    clock.advance(deadlineMs);
+    await failure;
+    await Promise.all([role.keys(), writeFile(amazon.tokenFile, 'piped')]);
+    assert.match(amazon.asked.join(), /^\S+ piped$/);
+  });
+}
+
+/** A role whose agent is `provide`. */
+async function roleWith(provide: ReturnType<Providers['fromHttp']>) {
+  const clock = virtualClock();
+  const load = async () => ({ fromHttp: () => provide, fromWebToken: () => assert.fail() });
+  return { clock, role: (await roleOf({ ...given, clock }, task, load)) ?? assert.fail() };
+}
+
+const lastingKeys = (accessKeyId: string) => ({
+  ...{ accessKeyId, secretAccessKey: 'hush' },
+  expiration: new Date('2100-01-01'),
+});
+
+test('keys that come after their deadline do not replace newer ones', async () => {
+  const late = Promise.withResolvers<ReturnType<typeof lastingKeys>>();
+  const answers = [late.promise, lastingKeys('new')];
+  const { clock, role } = await roleWith(async () => answers.shift() ?? assert.fail());
+  const failure = assert.rejects(role.keys(), /the agent of the container has not answered/);
+  await clock.run(deadlinesMs.agent);
+  await failure;
+  await role.keys();
+  late.resolve(lastingKeys('old'));
+  await turn();
+  assert.equal((await role.keys()).accessKeyId, 'new');
+});
+
+test('keys that the store refuses are replaced at once, and then every 30 s', async (t) => {
+  let count = 0;
+  const { clock, role } = await roleWith(async () => lastingKeys(`key-${++count}`));
+  let [code, firstGood] = ['', 0];
+  const server = await serveHttp(({ headers }, response) => {
+    if (Number(/=key-(\d+)/.exec(headers.authorization ?? '')?.[1]) >= firstGood) response.end();
+    else response.writeHead(400).end(`<Code>${code}</Code>`);
+  });
+  t.after(() => server[Symbol.asyncDispose]());
+  const hurried: Clock = { ...systemClock, setTimer: (_, fire) => systemClock.setTimer(0, fire) };
+  const opening = { location: bucket, option: 'to', access: server, clock: hurried, role };
+  const store = s3Store(opening, {});
+  const read = () => Promise.all([store.probe('a', call), store.probe('b', call)]);
+  await read();
+  for (code of [
+    ...['ExpiredToken', 'ExpiredTokenException', 'TokenRefreshRequired'],
+    ...['InvalidToken', 'InvalidTokenId', 'InvalidAccessKeyId'],
+  ]) {
+    firstGood = count + 1;
+    await read();
+    assert.equal(count, firstGood, code);
+    clock.advance(30_000);
+  }
+  const before = count;
+  [code, firstGood] = ['AccessDenied', Infinity];
+  await assert.rejects(store.probe('a', call), /allow the keys/);
+  assert.equal(count, before);
+  code = 'ExpiredToken';
+  for (const passedMs of [0, 29_999]) {
+    clock.advance(passedMs);
+    await assert.rejects(store.probe('a', call), /refuses the keys of the role.*clock/);
+    assert.equal(count, before + 1);
+  }
+});
+
+/** Gives the global agents what NODE_USE_ENV_PROXY would. @returns the proxied hosts */
+async function outboundProxy(t: TestContext, variables: object, ca?: Buffer): Promise<string[]> {
+  const asked: string[] = [];
+  const server = http.createServer((request, response) => {
+    const { url = '', method, headers } = request;
+    asked.push(new URL(url).host);
+    const passed = http.request(url, { method, headers, agent: new http.Agent() });
+    request.pipe(passed).on('response', (answer) => answer.pipe(response));
+  });
+  server.on('connect', ({ url = '' }, socket: Socket) => {
+    asked.push(url);
+    socket.write('HTTP/1.1 200 OK\r\n\r\n');
+    pipeline(socket, connect(Number(url.split(':')[1]), '127.0.0.1'), socket, () => {});
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  const options = { proxyEnv: { HTTP_PROXY: url, HTTPS_PROXY: url, ...variables }, ca };
+  const before = [http.globalAgent, https.globalAgent] as const;
+  [http.globalAgent, https.globalAgent] = [new http.Agent(options), new https.Agent(options)];
+  t.after(() => {
+    [http.globalAgent, https.globalAgent] = before;
+    server.close().closeAllConnections();
+  });
+  return asked;
+}
+
+const withProxies = { skip: !process.allowedNodeEnvironmentFlags.has('--use-env-proxy') };
+
+for (const scheme of ['http', 'https'])
+  for (const NO_PROXY of ['', '127.0.0.1'])
+    test(
+      `STS is asked over ${scheme} through the proxy, unless NO_PROXY names it: "${NO_PROXY}" (slow)`,
+      withProxies,
+      async (t) => {
+        const amazon = await mockedAmazon(t);
+        const files = (await testCertificates(t, ['sts'], ['127.0.0.1']))('sts');
+        const tls = { cert: readFileSync(files.certificateFile), key: readFileSync(files.keyFile) };
+        const sts = scheme === 'http' ? http.createServer() : https.createServer(tls);
+        sts.on('request', (request, response) => void amazon.answer(request, response));
+        await once(sts.listen(0, '127.0.0.1'), 'listening');
+        t.after(() => sts.close().closeAllConnections());
+        const host = `127.0.0.1:${(sts.address() as AddressInfo).port}`;
+        Object.assign(process.env, amazon.roles['a service account of EKS']);
+        process.env.AWS_ENDPOINT_URL_STS = `${scheme}://${host}`;
+        const proxied = await outboundProxy(t, { NO_PROXY }, readFileSync(files.caFile));
+        await (await roleOnVirtualClock()).role.keys();
+        assert.deepEqual(proxied, NO_PROXY === '' ? [host] : []);
+      },
+    );
+
+test('the agent of a container is never asked through the proxy (slow)', withProxies, async (t) => {
+  const amazon = await mockedAmazon(t);
+  Object.assign(process.env, amazon.roles['EKS Pod Identity']);
+  const proxied = await outboundProxy(t, {});
+  await (await roleOnVirtualClock()).role.keys();
+  assert.deepEqual([proxied, amazon.asked], [[], ['/agent pod-token']]);
 });

@@ -259,3 +259,16 @@ test('the function credentials is asked for each request, and what it gives is c
   await assert.rejects(store.delete('a', call), /credentials must return/);
   await assert.rejects(store.delete('a', call), /credentials has failed: no role/);
 });
+
+test('a function credentials that stalls is given up, and named', async (t) => {
+  const credentials = () => new Promise<never>(() => {});
+  for (const [timeoutMs, deadlineMs] of [
+    [undefined, 20_000],
+    [1_000, 20_000],
+    [300_000, 100_000],
+  ]) {
+    const { store } = await scripted(t, { credentials, timeoutMs });
+    const message = new RegExp(`credentials has failed: .* within ${deadlineMs} ms; .*timeoutMs`);
+    await assert.rejects(store.get('a', call), { code: 'BACKUP_STORE_FAILED', message });
+  }
+});

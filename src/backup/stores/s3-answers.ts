@@ -50,11 +50,28 @@ export function isTransientFailure(answer: S3Answer): boolean {
   );
 }
 
+/** The codes for a session token that is wrong or has expired. */
+const tokenRefusal = /^(?:ExpiredToken(?:Exception)?|InvalidToken(?:Id)?|TokenRefreshRequired)$/;
+
+/** Whether temporary keys are no longer good. Some stores call expired keys unknown. */
+export function refusesKeys(answer: S3Answer): boolean {
+  const code = codeOf(answer) ?? '';
+  return tokenRefusal.test(code) || code === 'InvalidAccessKeyId';
+}
+
+const roleAdvice =
+  "it refuses the keys of the role, also after a renewal: check this host's clock, the source of the keys, and for a store other than Amazon S3, AWS_ENDPOINT_URL";
+
 /**
  * What has happened, the store's own reason, and what to do. It shows only chosen fields of the
  * body, because others may echo the request with its secrets.
  */
-export function refusalText(answer: S3Answer, address: S3Address, nowMs: number): string {
+export function refusalText(
+  answer: S3Answer,
+  address: S3Address,
+  nowMs: number,
+  hasRole = false,
+): string {
   const code = codeOf(answer) ?? '';
   const what = `it has answered ${answer.status}${/^[\w.]{1,64}$/.test(code) ? ` ${code}` : ''}`;
   // Google names a missing right in `Details`.
@@ -62,7 +79,7 @@ export function refusalText(answer: S3Answer, address: S3Address, nowMs: number)
     (name) => textsOf(answer.body.toString(), name)[0] || [],
   );
   const said = reasons.length === 0 ? what : `${what}: ${shownJson(reasons.join(' '), 8_192)}`;
-  const advice = adviceFor(answer, address, nowMs);
+  const advice = hasRole && refusesKeys(answer) ? roleAdvice : adviceFor(answer, address, nowMs);
   if (advice !== undefined) return `${said}; ${advice}`;
   if (reasons.length > 0 || isTransientFailure(answer)) return said;
   return `${what}; check that the endpoint is that of an S3 API`;
@@ -78,6 +95,8 @@ function adviceFor(answer: S3Answer, address: S3Address, nowMs: number): string 
     return 'redirects are not followed: set AWS_REGION or AWS_ENDPOINT_URL to where the bucket is';
   if (status === 413) return 'let any proxy before the store take bodies of 65 MiB';
   if (status === 407) return 'the proxy wants a user and a password: put them into its URL';
+  if (tokenRefusal.test(codeOf(answer) ?? ''))
+    return 'the session token is wrong or has expired: renew AWS_SESSION_TOKEN, or give the option credentials a function that renews it';
   switch (codeOf(answer)) {
     case 'NoSuchBucket':
       return `create the bucket ${address.bucket}, or correct its name`;
@@ -85,10 +104,6 @@ function adviceFor(answer: S3Answer, address: S3Address, nowMs: number): string 
       return 'it does not know the access key: check AWS_ACCESS_KEY_ID, and for a store other than Amazon S3, AWS_ENDPOINT_URL';
     case 'SignatureDoesNotMatch':
       return 'the secret does not belong to the access key, or a proxy changes requests: check AWS_SECRET_ACCESS_KEY';
-    case 'ExpiredToken':
-    case 'InvalidToken':
-    case 'InvalidTokenId':
-      return 'the session token is wrong or has expired: renew AWS_SESSION_TOKEN, or give the option credentials a function that renews it';
     case 'RequestTimeTooSkewed': {
       const aheadMs = nowMs - Date.parse(String(headers.date));
       const by = Number.isNaN(aheadMs) ? '' : ` by ${durationText(Math.abs(aheadMs))}`;

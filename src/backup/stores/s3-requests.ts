@@ -12,8 +12,9 @@ import type { Clock } from '../../ports/clock.ts';
 import { backoffMs, pause } from '../../ports/pauses.ts';
 import { drawSeed } from '../../time/seed.ts';
 import type { S3Address } from './s3-address.ts';
-import { isTransientFailure, refusalText, type S3Answer } from './s3-answers.ts';
+import { isTransientFailure, refusalText, refusesKeys, type S3Answer } from './s3-answers.ts';
 import { sharedLookup } from './s3-lookups.ts';
+import type { Role } from './s3-roles.ts';
 import { type Dialect, signed } from './s3-signature.ts';
 
 /** Attempts of one request. */
@@ -31,6 +32,8 @@ export interface S3Link {
   /** An attempt is given up when its connection is silent for so long. */
   readonly silenceMsMax: number;
   credentials(): Promise<S3Credentials>;
+  /** Present if the keys are those of a role. */
+  readonly role: Role | undefined;
 }
 
 export interface S3Request<Result> {
@@ -53,7 +56,7 @@ export interface S3Request<Result> {
 
 /** @throws BACKUP_STORE_FAILED, which says what to do, and shows no secret */
 export async function requestS3<Result>(link: S3Link, request: S3Request<Result>): Promise<Result> {
-  const { address, clock } = link;
+  const { address, clock, role } = link;
   const { signal } = request;
   for (let count = 1; ; count++) {
     signal.throwIfAborted();
@@ -64,8 +67,10 @@ export async function requestS3<Result>(link: S3Link, request: S3Request<Result>
       const answer = await send(link, request, credentials);
       const result = request.read(answer);
       if (result !== undefined) return result;
-      problem = refusalText(answer, address, clock.wallMs());
-      if (!isTransientFailure(answer)) status = answer.status;
+      problem = refusalText(answer, address, clock.wallMs(), role !== undefined);
+      // If this host's clock is behind, keys expire before their renewal is due.
+      const getsNewKeys = refusesKeys(answer) && role?.discard(credentials);
+      if (!getsNewKeys && !isTransientFailure(answer)) status = answer.status;
     } catch (error) {
       signal.throwIfAborted();
       problem = error instanceof MalformedBytesError ? error.message : connectionText(error);

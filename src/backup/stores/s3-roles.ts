@@ -2,29 +2,39 @@
 // providers. Only the provider that the variables name is used. Amazon's default chain is not,
 // because it would go on to profiles and to the host's own role, and so write as somebody else.
 
+import http from 'node:http';
+import https from 'node:https';
 import { invalidOption, KommanderError } from '../../base/errors.ts';
 import type { S3Credentials } from '../../ports/backup-store.ts';
 import type { Clock } from '../../ports/clock.ts';
 import type { Environment } from './s3-address.ts';
+import { callForKeys, type KeySource } from './s3-role-calls.ts';
 
-type Provider = () => Promise<S3Credentials & { readonly expiration?: Date | undefined }>;
+type RoleKeys = S3Credentials & { readonly expiration?: Date | undefined };
+type Provider = () => Promise<RoleKeys>;
 
 /** What is used of `@aws-sdk/credential-providers`. */
 export interface Providers {
-  fromTokenFile(options: object): Provider;
+  fromWebToken(options: object): Provider;
   fromHttp(options: object): Provider;
 }
 
-/** Gives the present keys of a role. */
-export type Role = () => Promise<S3Credentials>;
+export interface Role {
+  /** Gives the present keys. */
+  keys(): Promise<S3Credentials>;
+  /** Drops keys that the store has refused. @returns whether `keys` may now give others */
+  discard(refused: S3Credentials): boolean;
+}
 
 /** It has no literal type, so that neither the compiler nor a bundler looks for the package. */
 const packageName: string = '@aws-sdk/credential-providers';
 /** Keys are renewed this long before they expire. */
 const renewalLeadMs = 300_000;
-/** While the old keys last, renewals are at least this far apart. */
+/** Renewals of keys that still last are at least this far apart, and so are those after refusals. */
 const renewalPauseMs = 30_000;
 const requestTimeoutMs = 5_000;
+/** For one call for keys. The client of STS makes three requests, and that of the agent one. */
+export const deadlinesMs = { sts: 20_000, agent: 10_000 } as const;
 
 /**
  * The role that the variables name. It makes no request yet.
@@ -51,11 +61,10 @@ export async function roleOf(
   const providers = await importProviders(variable, load);
   // A provider is made for each renewal, because some versions of the package cache keys and others
   // do not.
-  return renewing(clock, () =>
-    isWebIdentity
-      ? providers.fromTokenFile(webIdentityOptions(environment, region))()
-      : providers.fromHttp(containerOptions(environment))(),
-  );
+  const source = isWebIdentity
+    ? tokenService(providers, environment, region)
+    : containerAgent(providers, environment);
+  return renewing(clock, () => callForKeys(clock, source));
 }
 
 async function importProviders(
@@ -76,28 +85,58 @@ async function importProviders(
   return providers;
 }
 
-function webIdentityOptions(environment: Environment, region: string): object {
+function tokenService(
+  providers: Providers,
+  environment: Environment,
+  region: string,
+): KeySource<RoleKeys> {
   return {
-    webIdentityTokenFile: environment.AWS_WEB_IDENTITY_TOKEN_FILE,
-    roleArn: environment.AWS_ROLE_ARN,
-    clientConfig: {
-      region,
-      // With AWS_DEFAULTS_MODE=auto, the client would ask the instance metadata service.
-      defaultsMode: 'standard',
-      requestHandler: { requestTimeout: requestTimeoutMs, throwOnRequestTimeout: true },
-    },
+    tokenFile: environment.AWS_WEB_IDENTITY_TOKEN_FILE,
+    deadlineMs: deadlinesMs.sts,
+    name: 'STS',
+    advice: 'check the region and the network, and for a proxy NODE_USE_ENV_PROXY',
+    ask: (webIdentityToken) =>
+      providers.fromWebToken({
+        webIdentityToken,
+        roleArn: environment.AWS_ROLE_ARN,
+        roleSessionName: environment.AWS_ROLE_SESSION_NAME,
+        clientConfig: {
+          region,
+          // With AWS_DEFAULTS_MODE=auto, the client would ask the instance metadata service.
+          defaultsMode: 'standard',
+          requestHandler: {
+            requestTimeout: requestTimeoutMs,
+            throwOnRequestTimeout: true,
+            // Only the global agents know the proxy. The requests to the bucket use them too.
+            httpAgent: http.globalAgent,
+            httpsAgent: https.globalAgent,
+          },
+        },
+      })(),
   };
 }
 
-function containerOptions(environment: Environment): object {
+/** The agent is local, and its provider has connections of its own, which take no proxy. */
+function containerAgent(providers: Providers, environment: Environment): KeySource<RoleKeys> {
+  const relativeUri = environment.AWS_CONTAINER_CREDENTIALS_RELATIVE_URI;
   return {
-    awsContainerCredentialsRelativeUri: environment.AWS_CONTAINER_CREDENTIALS_RELATIVE_URI,
-    awsContainerCredentialsFullUri: environment.AWS_CONTAINER_CREDENTIALS_FULL_URI,
-    awsContainerAuthorizationToken: environment.AWS_CONTAINER_AUTHORIZATION_TOKEN,
-    awsContainerAuthorizationTokenFile: environment.AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE,
-    // The backup does its own retries.
-    maxRetries: 0,
-    timeout: requestTimeoutMs,
+    tokenFile: environment.AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE,
+    deadlineMs: deadlinesMs.agent,
+    name: 'the agent of the container',
+    advice: 'check that it runs',
+    ask: (token) =>
+      providers.fromHttp({
+        awsContainerCredentialsRelativeUri: relativeUri,
+        // For an option that is undefined, the provider would read the variable itself.
+        awsContainerCredentialsFullUri: relativeUri
+          ? ''
+          : environment.AWS_CONTAINER_CREDENTIALS_FULL_URI,
+        awsContainerAuthorizationTokenFile: '',
+        awsContainerAuthorizationToken: token ?? environment.AWS_CONTAINER_AUTHORIZATION_TOKEN,
+        // The backup does its own retries.
+        maxRetries: 0,
+        timeout: requestTimeoutMs,
+      })(),
   };
 }
 
@@ -106,6 +145,7 @@ function renewing(clock: Clock, provider: Provider): Role {
   let cached: { readonly keys: S3Credentials; readonly expiresMs: number } | undefined;
   let renewal: Promise<S3Credentials> | undefined;
   let triedMs = -Infinity;
+  let discardedMs = -Infinity;
   const renew = (): Promise<S3Credentials> => {
     triedMs = clock.monotonicMs();
     renewal ??= (async () => {
@@ -115,12 +155,22 @@ function renewing(clock: Clock, provider: Provider): Role {
     })().finally(() => (renewal = undefined));
     return renewal;
   };
-  return async () => {
-    const restMs = (cached?.expiresMs ?? 0) - clock.wallMs();
-    if (cached === undefined || restMs <= 0) return renew();
-    // The old keys still work, so a failure is reported only once they have expired.
-    if (restMs <= renewalLeadMs && clock.monotonicMs() - triedMs >= renewalPauseMs)
-      renew().catch(() => {});
-    return cached.keys;
+  return {
+    async keys() {
+      const restMs = (cached?.expiresMs ?? 0) - clock.wallMs();
+      if (cached === undefined || restMs <= 0) return renew();
+      // The old keys still work, so a failure is reported only once they have expired.
+      if (restMs <= renewalLeadMs && clock.monotonicMs() - triedMs >= renewalPauseMs)
+        renew().catch(() => {});
+      return cached.keys;
+    },
+    discard(refused) {
+      if (cached?.keys !== refused) return true;
+      // An agent may hand out the same expired keys again.
+      if (clock.monotonicMs() - discardedMs < renewalPauseMs) return false;
+      discardedMs = clock.monotonicMs();
+      cached = undefined;
+      return true;
+    },
   };
 }

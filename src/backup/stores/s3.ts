@@ -5,6 +5,7 @@
 import { invalidOption, isKommanderError } from '../../base/errors.ts';
 import { isObject } from '../../base/plain-object.ts';
 import { messageOf } from '../../base/thrown.ts';
+import { waitAtMost } from '../../base/wait-unless.ts';
 import type {
   BackupAccess,
   BackupOptions,
@@ -18,7 +19,7 @@ import { piecesOf } from './pieces.ts';
 import { addressOf, type Environment, type S3Address } from './s3-address.ts';
 import { codeOf, parseListing, type S3Answer } from './s3-answers.ts';
 import { attemptsMax, requestS3, type S3Link, type S3Request, s3Failure } from './s3-requests.ts';
-import { type Role, roleOf } from './s3-roles.ts';
+import { deadlinesMs, type Role, roleOf } from './s3-roles.ts';
 import type { Dialect } from './s3-signature.ts';
 import type { Probing } from './store-probes.ts';
 
@@ -61,6 +62,7 @@ export function s3Store(opening: S3Opening, environment: Environment): BackupSto
     clock,
     silenceMsMax: Math.ceil((access.timeoutMs ?? 60_000) / attemptsMax),
     credentials: credentialsOf(opening, address, environment),
+    role: access.credentials === undefined ? opening.role : undefined,
   };
   const targetOf = (name: string): string => encoded(address.path + name).replaceAll('%2F', '/');
   const { sse, sseKmsKeyId } = access;
@@ -202,12 +204,14 @@ async function list(link: S3Link, prefix: string, call: ListCall): Promise<Liste
 
 /** Chooses the source of the keys. A function is called for every request, so it may cache them. */
 function credentialsOf(
-  { access, role, option }: S3Opening,
+  { access, role, option, clock }: S3Opening,
   address: S3Address,
   environment: Environment,
 ): S3Link['credentials'] {
-  const credentials = access.credentials ?? role;
-  const source = credentials === role ? 'the provider of the role' : 'the function credentials';
+  const credentials = access.credentials
+    ? withDeadline(access.credentials, access, clock)
+    : role?.keys;
+  const source = access.credentials ? 'the function credentials' : 'the provider of the role';
   if (credentials !== undefined)
     return async () => {
       let given: unknown;
@@ -233,6 +237,23 @@ function credentialsOf(
     option,
     'is in S3, but the keys are missing or not valid; set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or leave both out and give the pod or task a role of EKS or ECS, or in a program give the option credentials. Profiles and instance roles are not looked up',
   );
+}
+
+/** Ends a stalled call before the call of the store ends, whose error would blame the bucket. */
+function withDeadline(
+  credentials: () => unknown,
+  { timeoutMs = 60_000 }: BackupAccess,
+  clock: Clock,
+): () => Promise<unknown> {
+  // The function may well ask STS.
+  const deadlineMs = Math.max(deadlinesMs.sts, Math.ceil(timeoutMs / 3));
+  return async () => {
+    const call = Promise.resolve(credentials());
+    if (await waitAtMost(clock, deadlineMs, call)) return call;
+    throw new Error(
+      `it has not returned within ${deadlineMs} ms; if it needs longer, raise timeoutMs`,
+    );
+  };
 }
 
 /** Checked here, because the error of Node.js for an invalid header would show the secret. */
