@@ -16,6 +16,7 @@ import { type TestContext, test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import { openStore } from '../../src/backup/stores/open.ts';
 import { s3Store } from '../../src/backup/stores/s3.ts';
+import { addressOf } from '../../src/backup/stores/s3-address.ts';
 import { deadlinesMs, type Providers, roleOf } from '../../src/backup/stores/s3-roles.ts';
 import { openNode } from '../../src/index.ts';
 import type { Clock } from '../../src/ports/clock.ts';
@@ -383,4 +384,33 @@ test('the agent of a container is never asked through the proxy (slow)', withPro
   const proxied = await outboundProxy(t, {});
   await (await roleOnVirtualClock()).role.keys();
   assert.deepEqual([proxied, amazon.asked], [[], ['/agent pod-token']]);
+});
+
+test("a bucket is in the domain in which Amazon's client looks for the region's STS (slow)", async (t) => {
+  const amazon = await mockedAmazon(t);
+  // The package is optional, so no import names it literally.
+  const packageName: string = '@aws-sdk/credential-providers';
+  const providers = (await import(packageName)) as Providers;
+  for (const name of ['AWS_ENDPOINT_URL', 'AWS_ENDPOINT_URL_STS']) delete process.env[name];
+  // It replaces the network, so no request is sent.
+  const requestHandler = {
+    handle: ({ hostname }: { hostname: string }) => Promise.reject(new Error(hostname)),
+  };
+  const load = async (): Promise<Providers> => ({
+    fromHttp: () => assert.fail(),
+    fromWebToken: (options: { readonly clientConfig?: object }) =>
+      providers.fromWebToken({
+        ...options,
+        clientConfig: { ...options.clientConfig, requestHandler },
+      }),
+  });
+  for (const region of [
+    ...['eu-west-1', 'us-gov-west-1', 'cn-north-1', 'eusc-de-east-1'],
+    ...['us-iso-east-1', 'us-isob-east-1', 'us-isof-south-1', 'eu-isoe-west-1'],
+  ]) {
+    const { bucketUrl } = addressOf({ location: 's3://abc', option: 'to' }, { region }, {});
+    const role = await roleOf({ ...given, region }, amazon.roles['a service account of EKS'], load);
+    const message = new URL(bucketUrl).host.replace('abc.s3.', 'sts.');
+    await assert.rejects(role?.keys() ?? assert.fail(), { message });
+  }
 });

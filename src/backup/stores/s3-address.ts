@@ -62,9 +62,20 @@ function flawOf(bucket: string, path: string): string | undefined {
   return undefined;
 }
 
+/** The domains of Amazon's separate clouds, by the beginning of a region's name. */
+const domains: readonly (readonly [prefix: string, domain: string])[] = [
+  ['cn-', 'amazonaws.com.cn'],
+  ['eusc-', 'amazonaws.eu'],
+  ['eu-isoe-', 'cloud.adc-e.uk'],
+  ['us-iso-', 'c2s.ic.gov'],
+  ['us-isob-', 'sc2s.sgov.gov'],
+  ['us-isof-', 'csp.hci.ic.gov'],
+];
+
 function bucketUrlOf(bucket: string, region: string, endpoint: string | undefined): string {
   if (endpoint !== undefined) return `${new URL(endpoint).href.replace(/\/+$/, '')}/${bucket}/`;
-  const host = `s3.${region}.amazonaws.com${region.startsWith('cn-') ? '.cn' : ''}`;
+  const domain = domains.find(([prefix]) => region.startsWith(prefix))?.[1] ?? 'amazonaws.com';
+  const host = `s3.${region}.${domain}`;
   // Amazon's certificates cover only one DNS label before `host`. So a bucket whose name is no such
   // label, for example because it has a dot, goes into the path.
   const isLabel = /^[a-z0-9-]{3,63}$/.test(bucket);
