@@ -2,6 +2,7 @@
 // commands and queries go to a node here, in batches with all other calls.
 
 import { isKommanderError, KommanderError } from '../base/errors.ts';
+import { printToConsole } from '../base/standard-error.ts';
 import { newContext, waitedMsOf } from '../recipes/calls/context.ts';
 import { longPollingLink, type RemoteLink } from '../recipes/calls/long-polls.ts';
 import { isUrgent } from '../recipes/calls/urgent-commands.ts';
@@ -108,7 +109,7 @@ function linkOf(writer: Writer, ownerId: string): RemoteLink {
     // nodes, but not a needed upgrade, which takes an operator.
     isTransient: ({ code, retryable }) =>
       retryable ? !upgradeCodes.has(code) : outageCodes.has(code),
-    warn: (message) => console.warn(message),
+    warn: (message) => printToConsole('warn', message),
   };
 }
 

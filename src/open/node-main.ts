@@ -3,6 +3,7 @@
 
 import { must } from '../base/assert.ts';
 import { invalidOption, isKommanderError } from '../base/errors.ts';
+import { printToConsole } from '../base/standard-error.ts';
 import { exitProcess } from '../ports/thread-pool.ts';
 import { announceReady, inputEnd, lastingExitCodes, ownPosition } from '../supervisor/index.ts';
 import { systemClock } from '../time/system-clock.ts';
@@ -26,7 +27,7 @@ try {
   }
   await exitProcess(systemClock, 0);
 } catch (error) {
-  console.error(`kommander ${options.nodeId}`, error);
+  printToConsole('error', `kommander ${options.nodeId}`, error);
   await exitProcess(systemClock, exitCodeOf(error));
 }
 

@@ -4,6 +4,7 @@
 
 import { misspeltName } from '../base/misspelling.ts';
 import { ownOptions } from '../base/own-options.ts';
+import { emitWarning } from '../base/standard-error.ts';
 
 /**
  * Gives one warning for each option that has a value and is not among `names`.
@@ -21,7 +22,7 @@ export function knownOptions(factory: string, options: unknown, names: readonly 
       names.length === 0 ? 'it takes no options' : `its options are ${names.join(', ')}`;
     const meant = misspeltName(name, names);
     const hint = meant === undefined ? '' : `. Did you mean ${meant}?`;
-    process.emitWarning(`${factory} has no option ${name}, and ignores it; ${known}${hint}`);
+    emitWarning(`${factory} has no option ${name}, and ignores it; ${known}${hint}`);
   }
   return Object.fromEntries(entries.filter(([name]) => names.includes(name)));
 }

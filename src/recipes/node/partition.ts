@@ -5,6 +5,7 @@
 // The recipes' state machine has four versions, and a partition stays in its version until somebody
 // needs a later one. So the link migrates the partition before it writes a command that does.
 
+import { emitWarning } from '../../base/standard-error.ts';
 import {
   type Clock,
   isKommanderError,
@@ -135,7 +136,7 @@ export function linkOf(
       return status?.stopped === undefined;
     },
     lacksQuorum: () => lacksQuorum(node, partition),
-    warn: (message) => process.emitWarning(message),
+    warn: emitWarning,
   };
 }
 

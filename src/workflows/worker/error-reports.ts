@@ -1,6 +1,7 @@
 // How a worker reports errors. `onError` gets all of them. Without it, those that a developer
 // must see become warnings of the process, with their stacks.
 
+import { emitWarning } from '../../base/standard-error.ts';
 import type { Clock } from '../../index.ts';
 import type { WorkerOptions } from '../api.ts';
 import { isClosed } from '../link.ts';
@@ -42,7 +43,7 @@ export class Reporter {
     if (isClosed(error)) return;
     if (this.#onError !== undefined) this.#callOnError(error, undefined);
     else if (this.#tryWarning(''))
-      process.emitWarning(`a worker cannot reach its workflows: ${problemOf(error).message}`);
+      emitWarning(`a worker cannot reach its workflows: ${problemOf(error).message}`);
   }
 
   reportRunError({ error, run, step, isWarning }: RunError): void {
@@ -53,14 +54,14 @@ export class Reporter {
     if (!this.#tryWarning(`${name.workflow} ${frames[0]}`)) return;
     const where = step === undefined ? '' : `, in the step "${step}"`;
     const message = `the run ${JSON.stringify(run)}${where}: ${problemOf(error).message}`;
-    process.emitWarning(message, { detail: frames.join('\n') });
+    emitWarning(message, { detail: frames.join('\n') });
   }
 
   #callOnError(...reportArguments: Parameters<NonNullable<WorkerOptions['onError']>>): void {
     try {
       this.#onError?.(...reportArguments);
     } catch (thrown) {
-      process.emitWarning(`onError of a worker has thrown: ${problemOf(thrown).message}`);
+      emitWarning(`onError of a worker has thrown: ${problemOf(thrown).message}`);
     }
   }
 
