@@ -113,6 +113,27 @@ test('etcd: a lease that was revoked is replaced by another one (slow)', { skip 
   assert.deepEqual(await leases(), []);
 });
 
+test('etcd: closing after the lease has ended is no failure (slow)', { skip }, async () => {
+  await using etcd = await startEtcd();
+  await using a = await announced(etcd, 'a', { ttlMs: 3_600_000 });
+  await until(async () => (await etcd.entries()).a !== undefined);
+  for (const lease of listOf(fieldOf(await etcd.call('/v3/lease/leases', {}), 'leases')))
+    await etcd.call('/v3/lease/revoke', { ID: fieldOf(lease, 'ID') });
+  await a.discovery.close();
+  assert.deepEqual(
+    a.events.filter(({ level }) => level === 'warn'),
+    [],
+  );
+});
+
+test('etcd: a lease that is not found is not blamed on the gateway', async () => {
+  const text = '{"error":"etcdserver: requested lease not found","code":5}';
+  const said = await complaintAbout({ status: 404, text }, (host) =>
+    etcdDiscovery({ url: `http://${host}` }),
+  );
+  assert.match(said, /the lease has expired/);
+});
+
 test('etcd: renewing a lease writes nothing that wakes the others (slow)', { skip }, async () => {
   await using etcd = await startEtcd();
   await using a = await announced(etcd, 'a', { ttlMs: 1_000 });

@@ -45,6 +45,8 @@ const pauseMs = 200;
 
 /** Advice for the errors of etcd. */
 const advice: readonly Advice[] = [
+  // This comes with 404 too.
+  [/requested lease not found/, 'the lease has expired, and another one is requested'],
   [
     /^404/,
     'its JSON gateway is off: write "enable-grpc-gateway: true" into its configuration file, where etcd 3.4 needs it, or take the URL of its client port',
@@ -126,7 +128,13 @@ function etcdRegistry({ urls, settings, context }: RegistryParts): Registry {
       async withdraw(signal) {
         if (leaseId === undefined) return;
         // Revoking the lease removes exactly this node's key.
-        await ask({ path: '/v3/lease/revoke', body: { ID: leaseId }, signal });
+        await ask({
+          path: '/v3/lease/revoke',
+          body: { ID: leaseId },
+          signal,
+          // A lease that has expired has taken the key with it.
+          isAnswer: ({ text }) => text.includes('requested lease not found'),
+        });
       },
     },
     async list(signal) {
@@ -155,7 +163,7 @@ function etcdRegistry({ urls, settings, context }: RegistryParts): Registry {
   };
 }
 
-interface EtcdCall {
+interface EtcdCall extends Pick<HttpCall<unknown>, 'isAnswer'> {
   readonly path: string;
   readonly body: unknown;
   readonly signal: AbortSignal;
@@ -180,7 +188,7 @@ function authenticated(
   /** The token is empty if etcd has authentication switched off. */
   let token: string | undefined;
 
-  function post({ lines, ...call }: EtcdCall & Pick<HttpCall<unknown>, 'isAnswer'>) {
+  function post({ lines, ...call }: EtcdCall) {
     return http.call({
       ...call,
       method: 'POST',
