@@ -60,6 +60,7 @@ export function redisConnection(binding: RedisBinding, servers: RedisServers): R
   const secrets = passwordsOf(urls);
   const advice = adviceOf(servers.aclRules);
   let urlIndex = 0;
+  const answeredUrls = new WeakSet<URL>();
   let connection: Connection | undefined;
 
   /** Sends the next request to another server, unless another request has switched already. */
@@ -73,7 +74,10 @@ export function redisConnection(binding: RedisBinding, servers: RedisServers): R
 
   function problemOf(error: unknown, { url }: Connection): Error {
     // Redis repeats an unknown command with the beginning of its arguments.
-    const rawProblem = connectionProblem(error).replace(/,? with args beginning.*/s, '');
+    const rawProblem = connectionProblem(error, answeredUrls.has(url)).replace(
+      /,? with args beginning.*/s,
+      '',
+    );
     const problem = withoutSecrets(rawProblem, secrets);
     const isSilent = url.protocol === 'rediss:' && /timeout/i.test(problem);
     const tlsAdvice = isSilent ? 'where it does not speak TLS, write redis://' : undefined;
@@ -96,7 +100,9 @@ export function redisConnection(binding: RedisBinding, servers: RedisServers): R
         const { promise: failure, reject } = Promise.withResolvers<never>();
         used.rejecters.add(reject);
         try {
-          return await Promise.race([answerOf(used, command), failure]);
+          const answer = await Promise.race([answerOf(used, command), failure]);
+          answeredUrls.add(used.url);
+          return answer;
         } catch (error) {
           // Retry after a redirect, or if another request has abandoned this shared connection.
           const wasAbandoned = used.isAbandoned && !signal.aborted;

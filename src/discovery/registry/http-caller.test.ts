@@ -120,3 +120,17 @@ test('two calls that fail at one address together move on to the next one, not p
   );
   await ask();
 });
+
+test('an address that has answered gets no advice about TLS when its connection breaks', async (t) => {
+  const url = await answering(t, ({ url: path }, response) => {
+    if (path === '/watch') response.write('begun', () => response.destroy());
+    else response.destroy();
+  });
+  const caller = httpCaller({ urls: [url], advice: [] });
+  t.after(() => caller.close());
+  const signal = AbortSignal.timeout(waitMsMax);
+  for (const path of ['/watch', '/later']) {
+    const asked = caller.call({ method: 'GET', path, signal, read: () => {} });
+    await assert.rejects(asked, /^Error: [\d.:]+ (?!.*TLS)/);
+  }
+});

@@ -64,6 +64,7 @@ export function httpCaller({ urls, advice, secrets: others = [] }: HttpService):
     'https:': new https.Agent({ keepAlive: true }),
   };
   let at = 0;
+  const answeredUrls = new Set<URL>();
 
   /** @throws an error that says what is wrong with the answer, and what to do */
   function meaningOf<Result>(call: HttpCall<Result>, answer: HttpAnswer): Result {
@@ -88,13 +89,13 @@ export function httpCaller({ urls, advice, secrets: others = [] }: HttpService):
       const url = urls[tried] as URL;
       const agent = url.protocol === 'https:' ? agents['https:'] : agents['http:'];
       try {
-        return meaningOf(call, await request(url, agent, call));
+        return meaningOf(call, await request(url, agent, call, () => answeredUrls.add(url)));
       } catch (error) {
         // Move on to the next address, unless another call has done so already, or this is a watch
         // that its caller has aborted.
         const isAbortedWatch = call.isWatch === true && call.signal.aborted;
         if (at === tried && !isAbortedWatch) at = (at + 1) % urls.length;
-        throw new Error(`${url.host}: ${connectionProblem(error)}`);
+        throw new Error(`${url.host}: ${connectionProblem(error, answeredUrls.has(url))}`);
       }
     },
     close() {
@@ -103,7 +104,12 @@ export function httpCaller({ urls, advice, secrets: others = [] }: HttpService):
   };
 }
 
-function request(url: URL, agent: Agent, call: HttpCall<unknown>): Promise<HttpAnswer> {
+function request(
+  url: URL,
+  agent: Agent,
+  call: HttpCall<unknown>,
+  onHead: () => void,
+): Promise<HttpAnswer> {
   const { method, path, body, headers, signal } = call;
   const bytes = body === undefined ? undefined : Buffer.from(JSON.stringify(body));
   const { promise, resolve, reject } = Promise.withResolvers<HttpAnswer>();
@@ -121,6 +127,7 @@ function request(url: URL, agent: Agent, call: HttpCall<unknown>): Promise<HttpA
   });
   sent.on('error', reject);
   sent.on('response', (response) => {
+    onHead();
     let text = '';
     const settle = (): void =>
       resolve({ status: response.statusCode ?? 0, headers: response.headers, text });

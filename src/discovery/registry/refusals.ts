@@ -23,17 +23,24 @@ const connectionAdvice: readonly Advice[] = [
     /self.signed|unable.to.(?:verify|get)/i,
     'NODE_EXTRA_CA_CERTS names a file with the CA that signed its certificate',
   ],
-  [
-    /socket hang up|ECONNRESET|Expected HTTP|HPE_INVALID|Socket closed unexpectedly/,
-    'where it speaks TLS, the scheme of the URL ends in "s"',
-  ],
 ];
 
-/** Why a connection failed, with advice if there is any. */
-export function connectionProblem(error: unknown): string {
+/** A port with TLS ends a plain connection in these ways, but so does a server that is killed. */
+const schemeAdvice: Advice = [
+  /socket hang up|ECONNRESET|Expected HTTP|HPE_INVALID|Socket closed unexpectedly/,
+  'where it speaks TLS, the scheme of the URL ends in "s"',
+];
+
+/**
+ * Why a connection failed, with advice if there is any.
+ *
+ * @param hasAnswered whether the address has ever answered, which shows that its scheme is right
+ */
+export function connectionProblem(error: unknown, hasAnswered: boolean): string {
   const reason = connectionReasonOf(error);
   const code = errorCodeOf(error) ?? '';
-  return withAdvice(reason, adviceFor(connectionAdvice, `${code} ${reason}`));
+  const advice = hasAnswered ? connectionAdvice : [...connectionAdvice, schemeAdvice];
+  return withAdvice(reason, adviceFor(advice, `${code} ${reason}`));
 }
 
 /** The advice of the first matching pattern. */
