@@ -1,10 +1,10 @@
-// Routes over real connections: when a client counts as gone.
+// Routes over real connections: when a client counts as gone, and when it is disconnected.
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { createServer, request as requestHttp } from 'node:http';
 import { connect, createServer as createServerHttp2, type IncomingHttpHeaders } from 'node:http2';
-import type { AddressInfo, Server } from 'node:net';
+import { type AddressInfo, createConnection, type Server } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { setTimeout as pause } from 'node:timers/promises';
 import type { MembershipResult } from '../../ports/calls.ts';
@@ -74,4 +74,16 @@ test('the wait of a client that hangs up is ended', async (t) => {
   await begun;
   request.destroy();
   await aborted;
+});
+
+test('a body without an end is refused, and its connection is closed after that', async (t) => {
+  const port = await portOf(t, createServer(routes(async () => {})));
+  const socket = createConnection(port, '127.0.0.1').on('error', () => {});
+  const closed = new Promise((resolve) => socket.on('close', resolve));
+  const head = 'POST /v1/raft/join HTTP/1.1\r\nhost: a\r\ncontent-length: 1000000000\r\n\r\n';
+  socket.write(head + ' '.repeat(100_000));
+  const answer = await Promise.race([once(socket, 'data'), closed]);
+  assert.match(String(answer), /^HTTP\/1.1 413 /);
+  socket.resume().write(' '.repeat(1_048_576));
+  await closed;
 });

@@ -165,3 +165,10 @@ test('a failure of the node has the form of the HTTP API, and a bug is in the lo
   assert.ok(!unknown.text.includes('secret'));
   assert.match(String(events[0]?.fields?.error), /a secret/);
 });
+
+test('a body far above the limit gets its refusal too', async () => {
+  for (const bytes of [8_193, 100_000, 1_048_576]) {
+    const { status, value } = await ask('POST /v1/raft/join', { body: ' '.repeat(bytes) });
+    assert.deepEqual([status, value.code], [413, 'BODY_TOO_LARGE']);
+  }
+});

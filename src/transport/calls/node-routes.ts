@@ -44,12 +44,18 @@ const nodeRoutes: RouteTable<NodeRoute> = {
 /** Bytes of a request's body. */
 const bodyBytesMax = 4_096;
 
+/**
+ * Bytes that are read of a refused body. It must be well above what one read of the socket gives,
+ * or the connection is closed before the refusal is written.
+ */
+const bytesDiscardedMax = 1_048_576;
+
 const requestLimits: RequestLimits = {
   // Over HTTP/1.1 a client can send any number of requests before the first one is answered.
   requestsMax: 256,
   bodyBytesHeldMax: 1_048_576,
-  bodyBytesDiscardedMax: 2 * bodyBytesMax,
-  unauthenticatedBytesDiscardedMax: 2 * bodyBytesMax,
+  bodyBytesDiscardedMax: bytesDiscardedMax,
+  unauthenticatedBytesDiscardedMax: bytesDiscardedMax,
   stalledAnswerMs: 30_000,
   bodyTimeoutMs: 30_000,
 };
