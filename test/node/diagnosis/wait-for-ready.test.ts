@@ -2,7 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { nodeCluster } from '../../support/node-cluster.ts';
+import { healthProbe } from '../../support/grpc-health.ts';
+import { addToAll, namedCluster, ones } from '../../support/named-cluster.ts';
+import { electionMs, nodeCluster } from '../../support/node-cluster.ts';
 
 test('a node says why it is not ready, and is ready once it has caught up', async () => {
   await using cluster = nodeCluster();
@@ -45,4 +47,30 @@ test('a new cluster of named machines becomes ready, although its first partitio
   const node = await cluster.open('a', { machines: { notes: () => ({ apply() {} }) } });
   await cluster.drive(node.waitForReady());
   assert.deepEqual(node.partitionIds(), [0, 2]);
+});
+
+const onDemand = { machines: { ones }, machinesOnDemand: true };
+
+test('with machinesOnDemand, a new cluster is ready before its first call, also after a restart', async () => {
+  await using cluster = await namedCluster(onDemand);
+  for (const nodeId of 'abc') await cluster.drive(cluster.node(nodeId).waitForReady());
+  await cluster.crash('c');
+  const isHealthy = healthProbe(cluster);
+  await cluster.restart('b', onDemand);
+  await cluster.drive(cluster.node('b').waitForReady());
+  assert.ok(isHealthy('b'));
+  assert.equal(cluster.node('b').partitionMap().version, 0);
+  await cluster.open('c', onDemand);
+  await cluster.drive(addToAll(cluster.node('a'), ones));
+  for (const nodeId of 'abc') await cluster.drive(cluster.node(nodeId).waitForReady());
+});
+
+test('a node that lacks the stateMachine of another member is not ready', async () => {
+  await using cluster = await namedCluster(onDemand);
+  await cluster.restart('b', { ...onDemand, stateMachine: ones });
+  await cluster.restart('a', onDemand);
+  const waiting = cluster.node('a').waitForReady({ timeoutMs: 10 * electionMs });
+  await assert.rejects(cluster.drive(waiting), { message: /partition 1 has stopped/ });
+  await cluster.restart('b', onDemand);
+  await cluster.drive(cluster.node('a').waitForReady());
 });

@@ -30,6 +30,7 @@ import {
 import type { Api } from '../state/context.ts';
 import { isCutOff, isFirstStart, owedPartitionIds, reviewReadiness } from './catch-up-triggers.ts';
 import { awaitsVote } from './catching-up.ts';
+import { isUnused } from './unused.ts';
 
 export const readinessReasonsMax = 100;
 
@@ -93,6 +94,7 @@ export function isServing(api: Api): boolean {
   if (awaitsPeers || owedPartitionIds(api).length > 0) return false;
   if (buildReasons(api).length > 0 || standbyProblem(api.control) !== undefined) return false;
   return [...replicas.partitions.values()].every((partition) => {
+    if (isUnused(api, partition)) return true;
     if (partition.stopError !== undefined)
       return isOfAbsentMachine(replicas, partition.id)
         ? !machineWithoutData(replicas, partition)
@@ -128,6 +130,7 @@ function buildReasons({ replicas, cluster }: Api): string[] {
 }
 
 function problemOf(api: Api, partition: Partition): string | undefined {
+  if (isUnused(api, partition)) return undefined;
   if (partition.stopError !== undefined) {
     if (!isOfAbsentMachine(api.replicas, partition.id)) return 'has stopped';
     const name = machineWithoutData(api.replicas, partition);

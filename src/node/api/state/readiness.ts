@@ -57,6 +57,10 @@ export interface Readiness {
   isFound: boolean;
   /** Since when the node has waited for nothing but `isFound`, on the monotonic clock. */
   unfoundSinceMs: number | undefined;
+  /** With `machinesOnDemand`, the first partitions, once it is known that no member serves them. */
+  unusedIds: ReadonlySet<PartitionId>;
+  /** When the members are next asked for that; infinite while they are being asked. */
+  unusedInquiryTick: number;
 }
 
 export function newReadiness(): Readiness {
@@ -70,5 +74,7 @@ export function newReadiness(): Readiness {
     inquiryTick: 0,
     isFound: false,
     unfoundSinceMs: undefined,
+    unusedIds: new Set(),
+    unusedInquiryTick: 0,
   };
 }
