@@ -21,7 +21,7 @@ export interface Providers {
 
 export interface Role {
   /** Gives the present keys. */
-  keys(): Promise<S3Credentials>;
+  readonly keys: () => Promise<S3Credentials>;
   /** Drops keys that the store has refused. @returns whether `keys` may now give others */
   discard(refused: S3Credentials): boolean;
 }
@@ -30,11 +30,14 @@ export interface Role {
 const packageName: string = '@aws-sdk/credential-providers';
 /** Keys are renewed this long before they expire. */
 const renewalLeadMs = 300_000;
-/** Renewals of keys that still last are at least this far apart, and so are those after refusals. */
+/** The least time between two early renewals, and between two that follow refusals. */
 const renewalPauseMs = 30_000;
 const requestTimeoutMs = 5_000;
-/** For one call for keys. The client of STS makes three requests, and that of the agent one. */
-export const deadlinesMs = { sts: 20_000, agent: 10_000 } as const;
+/**
+ * For one call for keys. The client of STS makes three requests, and that of the agent one. Both
+ * end before the bucket counts as silent (`silenceMsMax`), so that the error names the right one.
+ */
+export const deadlinesMs = { sts: 18_000, agent: 6_000 } as const;
 
 /**
  * The role that the variables name. It makes no request yet.

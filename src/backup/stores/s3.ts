@@ -19,7 +19,7 @@ import { piecesOf } from './pieces.ts';
 import { addressOf, type Environment, type S3Address } from './s3-address.ts';
 import { codeOf, parseListing, type S3Answer } from './s3-answers.ts';
 import { attemptsMax, requestS3, type S3Link, type S3Request, s3Failure } from './s3-requests.ts';
-import { deadlinesMs, type Role, roleOf } from './s3-roles.ts';
+import { type Role, roleOf } from './s3-roles.ts';
 import type { Dialect } from './s3-signature.ts';
 import type { Probing } from './store-probes.ts';
 
@@ -30,6 +30,8 @@ import type { Probing } from './store-probes.ts';
 const probeName = 'conditions.probe';
 /** Pages for one call of `list`. A page may be short or empty, or have the objects of others. */
 export const pagesMax = 100;
+/** The function `credentials` has at least so long, since it may make several requests itself. */
+const credentialsMsMin = 20_000;
 
 export interface S3Opening {
   readonly location: string;
@@ -245,8 +247,7 @@ function withDeadline(
   { timeoutMs = 60_000 }: BackupAccess,
   clock: Clock,
 ): () => Promise<unknown> {
-  // The function may well ask STS.
-  const deadlineMs = Math.max(deadlinesMs.sts, Math.ceil(timeoutMs / 3));
+  const deadlineMs = Math.max(credentialsMsMin, Math.ceil(timeoutMs / 3));
   return async () => {
     const call = Promise.resolve(credentials());
     if (await waitAtMost(clock, deadlineMs, call)) return call;
