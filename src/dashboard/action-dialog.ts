@@ -1,7 +1,7 @@
 // The dialog for an operator's action: choose a node, review the plan, confirm, and see the result.
-// The plan is made again when it is confirmed, and carried out only if it is still the one that was
-// shown. Nothing is retried automatically. A task's phases are `choosing`, `planning`, `planned`,
-// `running`, and then `done` or `failed`.
+// Only the plan that was shown is carried out: one that depends on the cluster is made again when
+// it is confirmed, and must be the same. Nothing is retried automatically. A task's phases are
+// `choosing`, `planning`, `planned`, `running`, and then `done` or `failed`.
 
 import { html, nothing, type TemplateResult } from 'lit-html';
 import type { Action, ActionOutcome, Plan } from './actions.ts';
@@ -47,7 +47,7 @@ async function planOf(task: Task): Promise<Plan | undefined> {
 
 async function confirm(task: Task): Promise<void> {
   advance(task, { phase: 'running', message: 'Working… Keep this page open.' });
-  const plan = await planOf(task);
+  const plan = task.plan?.isFixed ? task.plan : await planOf(task);
   if (!plan) return;
   if (JSON.stringify(plan) !== JSON.stringify(task.plan)) {
     const message =
@@ -100,7 +100,7 @@ function form(task: Task): TemplateResult {
   };
   const leave = phase === 'running' ? 'Stop waiting' : 'Cancel';
   return html`<form @submit=${submit}>
-    <h2 id="action-title">${action.title}</h2>
+    <h2 id="action-title">${plan?.title ?? action.title}</h2>
     ${phase === 'choosing' && action.introduction ? html`<p class="introduction">${prose(action.introduction)}</p>` : nothing}
     ${phase === 'running' || isOver ? nothing : choices(task)}
     ${plan && phase !== 'done' ? planView(plan) : nothing}

@@ -29,6 +29,10 @@ export interface Action {
 }
 
 export interface Plan {
+  /** Replaces the title of the action. */
+  readonly title?: string;
+  /** The plan is for the items that it has listed, so it is not made again at the confirmation. */
+  readonly isFixed?: true;
   readonly steps: readonly string[];
   readonly table?: readonly (readonly string[])[];
   readonly cautions?: readonly string[];

@@ -21,9 +21,14 @@ export interface BatchResult<Item> {
   stopReason?: string;
 }
 
+/** Reads whether an item is still the one that the user has confirmed. */
+export type Check<Item> = (item: Item) => Promise<boolean>;
+
 export interface Batch<Item> {
   /** A number stands for items to which the node has applied the action in one step. */
   readonly groups: AsyncIterable<readonly Item[] | number> | Iterable<readonly Item[]>;
+  /** Called for each group. An item that does not pass the check is left as it is. */
+  readonly newCheck?: (() => Check<Item>) | undefined;
   /** @returns whether it has changed anything */
   readonly apply: (item: Item) => Promise<boolean>;
   /**
@@ -54,9 +59,9 @@ export async function runBatch<Item>(batch: Batch<Item>): Promise<BatchResult<It
         if (batch.signal.aborted) return { ...result, stopReason: stoppedByUser };
         continue;
       }
-      const remainingItems = group.values();
+      const work = { remainingItems: group.values(), check: batch.newCheck?.() };
       await Promise.all(
-        Array.from({ length: batchConcurrency }, () => runWorker(batch, remainingItems, result)),
+        Array.from({ length: batchConcurrency }, () => runWorker(batch, work, result)),
       );
       if (result.stopReason !== undefined) break;
     }
@@ -68,14 +73,17 @@ export async function runBatch<Item>(batch: Batch<Item>): Promise<BatchResult<It
 
 async function runWorker<Item>(
   { apply, signal, onProgress }: Batch<Item>,
-  remainingItems: Iterable<Item>,
+  { remainingItems, check }: { remainingItems: Iterable<Item>; check: Check<Item> | undefined },
   result: BatchResult<Item>,
 ): Promise<void> {
   for (const item of remainingItems) {
+    const isMeant = await check?.(item).catch((error: unknown) => {
+      result.stopReason ??= reasonOf(error);
+    });
     if (signal.aborted) result.stopReason ??= stoppedByUser;
     if (result.stopReason !== undefined) return;
     try {
-      if (await apply(item)) result.doneCount += 1;
+      if (isMeant !== false && (await apply(item))) result.doneCount += 1;
       else result.unchanged.push(item);
     } catch (error) {
       const isDefiniteRefusal = error instanceof Refusal && !error.mayHaveCommitted;

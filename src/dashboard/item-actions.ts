@@ -1,7 +1,9 @@
 // The actions on runs, jobs, messages and events: on one item, on the selected items, or on a whole
 // list. A `Kind` describes one type of item, and a `Verb` is one operation on it, such as a retry.
+//
+// An action is for the items that existed when its dialog was opened, and never for later ones.
 
-import type { Action, ActionOutcome } from './actions.ts';
+import type { Action, ActionOutcome, Plan } from './actions.ts';
 import { type Batch, type BatchResult, runBatch } from './batch.ts';
 import { timeoutSignal } from './requests.ts';
 import { state, update } from './state.ts';
@@ -25,6 +27,8 @@ export interface Verb<Item> {
   /** The action cannot be undone, so the user must type its name to apply it to a whole list. */
   readonly isFinal?: boolean;
   readonly suits: (item: Item) => boolean;
+  /** For a final action: spares an item that has become another one since it was listed. */
+  readonly newCheck?: Batch<Item>['newCheck'];
   /** @returns whether it has changed anything @throws Refusal */
   readonly apply: (item: Item, signal: AbortSignal) => Promise<boolean>;
   /** Replaces the groups of a whole list. */
@@ -37,43 +41,59 @@ export interface AllItems<Item> {
   readonly text: string;
   /** Undefined if only some are known. */
   readonly count: number | undefined;
-  /** Yields the items page by page. It yields no item twice, also if it fails again meanwhile. */
-  readonly groups: () => AsyncIterable<readonly Item[]>;
+  /** Called once, when the dialog of an action opens. */
+  readonly list: (signal: AbortSignal) => Promise<Listing<Item>>;
 }
+
+/** The items of one action. */
+export interface Listing<Item> {
+  /** Undefined if they could not be counted. */
+  readonly count: number | undefined;
+  /** What the user must know of the choice of the items. */
+  readonly caution?: string | undefined;
+  /** Yields no item twice, also if it fails again meanwhile. */
+  readonly groups: () => Batch<Item>['groups'];
+}
+
+/** A listing ends with the page that reaches this many items. The node lists no further jobs. */
+export const listedItemsMax = 100_000;
 
 /** How many items the report of an action lists under each outcome. */
 const namedMax = 100;
+
+export function listingOf<Item>(items: readonly Item[], hasMore = false): Listing<Item> {
+  const caution = 'One action takes no more than these. Repeat it for the rest.';
+  return { count: items.length, caution: hasMore ? caution : undefined, groups: () => [items] };
+}
 
 export function actionOn<Item>(kind: Kind<Item>, verb: Verb<Item>, items: readonly Item[]): Action {
   const [first, second] = items;
   const isOne = first !== undefined && second === undefined;
   const object = isOne ? `the ${kind.noun}` : pluralize(items.length, kind.noun);
-  return batchAction(kind, verb, {
+  return {
     title: `${verb.name} ${object}${isOne ? ` “${kind.nameOf(first)}”` : ''}`,
     buttonLabel: `${verb.name} ${object}`,
-    count: items.length,
-    groups: () => [items],
-  });
+    plan: () => Promise.resolve(planFor(kind, verb, listingOf(items))),
+  };
 }
 
 export function actionOnAll<Item>(kind: Kind<Item>, verb: Verb<Item>, all: AllItems<Item>): Action {
-  const { text, count, groups } = all;
-  return batchAction(kind, verb, {
-    title: `${verb.name} all ${count === undefined ? '' : `${formatInteger(count)} `}${text}`,
+  const titleFor = (count?: number): string =>
+    `${verb.name} all ${count === undefined ? '' : `${formatInteger(count)} `}${all.text}`;
+  return {
+    title: titleFor(),
     buttonLabel: `${verb.name} all`,
     ...(verb.isFinal && { confirmationText: verb.name.toLowerCase() }),
-    count,
-    groups: verb.allGroups ?? groups,
-  });
+    async plan(signal) {
+      const { allGroups: groups } = verb;
+      const listing = groups ? { count: undefined, groups } : await all.list(signal);
+      return { ...planFor(kind, verb, listing), title: titleFor(listing.count) };
+    },
+  };
 }
 
-interface Scope<Item> extends Omit<Action, 'plan'> {
-  readonly count: number | undefined;
-  readonly groups: () => Batch<Item>['groups'];
-}
-
-function batchAction<Item>(kind: Kind<Item>, verb: Verb<Item>, scope: Scope<Item>): Action {
-  const { count, groups, ...words } = scope;
+function planFor<Item>(kind: Kind<Item>, verb: Verb<Item>, listing: Listing<Item>): Plan {
+  const { count, caution, groups } = listing;
   async function run(
     signal: AbortSignal,
     onProgress: (text: string) => void,
@@ -81,6 +101,7 @@ function batchAction<Item>(kind: Kind<Item>, verb: Verb<Item>, scope: Scope<Item
     let shownMs = 0;
     const result = await runBatch({
       groups: groups(),
+      newCheck: verb.newCheck,
       apply: (item) => verb.apply(item, timeoutSignal()),
       signal,
       onProgress(result) {
@@ -95,7 +116,7 @@ function batchAction<Item>(kind: Kind<Item>, verb: Verb<Item>, scope: Scope<Item
     update({ selectedKeys: new Set() });
     return outcomeOf(kind, verb, result);
   }
-  return { ...words, plan: () => Promise.resolve({ steps: verb.effects, run }) };
+  return { steps: verb.effects, cautions: caution ? [caution] : [], isFixed: true, run };
 }
 
 function triedCount({

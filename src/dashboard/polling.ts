@@ -72,7 +72,7 @@ export async function refreshPage(): Promise<void> {
   const startMs = Date.now();
   pageTimes = { startMs };
   try {
-    const answer = await page.read(AbortSignal.any([replaced, timeoutSignal()]), cluster);
+    const answer = await page.read(timeoutSignal(replaced), cluster);
     if (!replaced.aborted) update({ pageData: { answer, answeredMs: Date.now() } });
   } catch (error) {
     if (!replaced.aborted) notePageFailure(reasonOf(error));
@@ -102,7 +102,7 @@ export async function refresh(): Promise<void> {
   clusterPoll = new AbortController();
   dueMs = undefined;
   const replaced = clusterPoll.signal;
-  const signal = AbortSignal.any([replaced, timeoutSignal()]);
+  const signal = timeoutSignal(replaced);
   try {
     const { access } = await fetchJson<{ access: Access }>('access', { signal });
     const cluster = withKnownZones(await fetchJson<ClusterOverview>('cluster', { signal }));

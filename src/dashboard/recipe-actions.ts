@@ -1,4 +1,4 @@
-// The actions on queues, jobs and schedules. Their confirmations name no counts, because those
+// The actions on queues, jobs and schedules. Those on a whole queue name no counts, because these
 // change all the time.
 
 import type { FoundItem } from '../recipes/jobs/job-search.ts';
@@ -6,8 +6,9 @@ import type { Drained } from '../recipes/queues/control.ts';
 import type { JobState } from '../recipes/queues/types.ts';
 import type { Action } from './actions.ts';
 import { hrefOf } from './address.ts';
+import type { Check } from './batch.ts';
 import type { Kind } from './item-actions.ts';
-import { fetchJson } from './requests.ts';
+import { fetchJson, timeoutSignal } from './requests.ts';
 import { pluralize } from './words.ts';
 
 const downgradeWarning = 'After the first such change, you cannot downgrade to release 0.3.0.';
@@ -28,6 +29,12 @@ export function jobKind(name: string): Kind<FoundItem> {
     apply: ({ item: { id } }: FoundItem, signal: AbortSignal) =>
       callRecipe<boolean>({ kind, name, id }, signal),
   });
+  // A job keeps its id when it fails, and nobody has seen that failure yet.
+  const newCheck = (): Check<FoundItem> => async (job) => {
+    const call = { kind: 'queue.find', name, id: job.item.id };
+    const present = await callRecipe<FoundItem | undefined>(call, timeoutSignal());
+    return present !== undefined && present.failedAtMs === job.failedAtMs;
+  };
   return {
     noun: 'job',
     keyOf: ({ item }) => String(item.id),
@@ -43,8 +50,9 @@ export function jobKind(name: string): Kind<FoundItem> {
       {
         name: 'Remove',
         participle: 'removed',
-        effects: ['A job and its error are permanently deleted.'],
+        effects: ['A job and its error are permanently deleted, unless it is retried meanwhile.'],
         isFinal: true,
+        newCheck,
         ...verbFor('queue.remove', 'failed'),
       },
       {
@@ -56,8 +64,12 @@ export function jobKind(name: string): Kind<FoundItem> {
       {
         name: 'Cancel',
         participle: 'cancelled',
-        effects: ['A job is deleted permanently, unless a worker has it by now.', downgradeWarning],
+        effects: [
+          'A job is deleted permanently, unless a worker has it or it has failed by now.',
+          downgradeWarning,
+        ],
         isFinal: true,
+        newCheck,
         ...verbFor('queue.cancel', 'ready', 'delayed'),
       },
     ],
@@ -85,7 +97,7 @@ export function pauseQueue(name: string, isPaused: boolean): Action {
 
 export function drainQueue(name: string): Action {
   const steps = [
-    'All jobs that are ready or delayed are deleted permanently.',
+    'All jobs that are ready or delayed when you confirm are deleted permanently, also new ones.',
     'Taken and failed jobs stay.',
     downgradeWarning,
   ];

@@ -32,9 +32,9 @@ export const tokenKey = 'kommander-token';
 
 const answerMsMax = 20_000;
 
-/** Ends a request whose answer does not come. */
-export function timeoutSignal(): AbortSignal {
-  return AbortSignal.timeout(answerMsMax);
+/** Ends a request whose answer does not come, or that one of `others` ends. */
+export function timeoutSignal(...others: AbortSignal[]): AbortSignal {
+  return AbortSignal.any([AbortSignal.timeout(answerMsMax), ...others]);
 }
 
 /** @throws Refusal, or what `fetch` throws */

@@ -1,12 +1,13 @@
-// The calls of the service `workflows`, and the actions on runs.
+// The statuses of runs, and the actions on runs.
 
-import type { CallJson } from '../http/operators/services/calls.ts';
 import type { RunStatus, RunSummary } from '../workflows/index.ts';
 import type { Action } from './actions.ts';
 import { hrefOf } from './address.ts';
 import { actionOn, type Kind, type Verb } from './item-actions.ts';
-import { fetchJsonWithNulls, Refusal } from './requests.ts';
+import { timeoutSignal } from './requests.ts';
+import { askTimeline } from './run-timeline.ts';
 import type { Tone } from './verdict.ts';
+import { callWorkflows } from './workflow-calls.ts';
 
 /** The statuses that need attention most come first. */
 export const runTones: Readonly<Record<RunStatus, Tone>> = {
@@ -19,19 +20,6 @@ export const runTones: Readonly<Record<RunStatus, Tone>> = {
   cancelled: 'unknown',
 };
 export const runStatuses = Object.keys(runTones) as readonly RunStatus[];
-
-/** Undefined for a run that is not kept. @throws Refusal */
-export async function callWorkflows<Result>(
-  name: string,
-  input: object,
-  signal: AbortSignal,
-): Promise<Result | undefined> {
-  const body = { service: 'workflows', name, input: JSON.stringify(input) };
-  const { result, refusal, details } = await fetchJsonWithNulls<CallJson>('call', { body, signal });
-  if (refusal === undefined || refusal === 'NO_SUCH_RUN') return result as Result | undefined;
-  const message = typeof details === 'string' ? `${refusal}: ${details}` : refusal;
-  throw new Refusal({ code: 'COMMAND_REFUSED', message });
-}
 
 export function hasEnded({ status }: RunSummary): boolean {
   return status === 'completed' || status === 'failed' || status === 'cancelled';
@@ -67,14 +55,18 @@ export const runKind: Kind<RunSummary> = {
       participle: 'told to stop',
       effects: ['A run undoes its finished steps, last first, and ends.'],
       isFinal: true,
+      newCheck: () => async (run) => (await presentOf(run)) !== undefined,
       suits: (run) => !hasEnded(run),
       apply: calling('cancel'),
     },
     {
       name: 'Remove',
       participle: 'removed',
-      effects: ['A run is deleted permanently, and its id can start another.'],
+      effects: [
+        'A run is deleted permanently, unless it is retried meanwhile. Its id can start another.',
+      ],
       isFinal: true,
+      newCheck: () => async (run) => (await presentOf(run))?.sinceMs === run.sinceMs,
       suits: hasEnded,
       apply: calling('remove'),
     },
@@ -89,6 +81,12 @@ export function forceRetry(run: RunSummary, obstacle: string): Action {
   ];
   const verb = { ...retry, effects, apply: calling('retry', { force: true }) };
   return { ...actionOn(runKind, verb, [run]), confirmationText: 'force' };
+}
+
+/** Undefined if the run is gone, also if another one has its id by now. */
+async function presentOf({ workflow, id, cursor }: RunSummary): Promise<RunSummary | undefined> {
+  const present = await askTimeline({ workflow, id }, timeoutSignal());
+  return present?.cursor === cursor ? present : undefined;
 }
 
 function calling(name: string, options: object = {}): Verb<RunSummary>['apply'] {

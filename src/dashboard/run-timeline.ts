@@ -4,7 +4,7 @@
 import type { RunDetails, StepSummary } from '../workflows/index.ts';
 import type { Phase, Timeline, TimelineRequest } from '../workflows/service/timeline.ts';
 import { Refusal } from './requests.ts';
-import { callWorkflows } from './run-actions.ts';
+import { callWorkflows } from './workflow-calls.ts';
 
 export interface ShownRun extends Timeline {
   /**

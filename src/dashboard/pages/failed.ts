@@ -1,23 +1,21 @@
-// The pages of what has failed in a service: its messages, and the events of one consumer. The node
-// lists only the oldest of them, and the later ones move up as the oldest are retried or removed.
+// The pages of what has failed in a service: its messages, and the events of one consumer.
 
 import { html, type TemplateResult } from 'lit-html';
 import type { FailedMessage } from '../../index.ts';
 import { countIn, hrefOf, type Query } from '../address.ts';
-import type { Kind, Verb } from '../item-actions.ts';
+import {
+  allFailures,
+  type Failed,
+  type FailureSource,
+  failureKind,
+  listedMax,
+  oldestOf,
+} from '../failed-actions.ts';
 import { itemList } from '../item-list.ts';
 import type { Column } from '../list-table.ts';
 import { hrefWith } from '../navigation.ts';
 import type { Page } from '../page.ts';
 import { heading, loading, pager, relativeTime, valueBlock } from '../page-parts.ts';
-import { fetchJsonWithNulls, timeoutSignal } from '../requests.ts';
-import { clusterNowMs } from '../state.ts';
-
-interface Failed {
-  readonly id: string;
-  readonly failedAtMs: number;
-  readonly timer?: string;
-}
 
 interface FailedEvent extends Failed {
   readonly attempt: number;
@@ -26,13 +24,8 @@ interface FailedEvent extends Failed {
   readonly refused?: { readonly command: string; readonly key: string; readonly input: unknown };
 }
 
-interface FailureSource<Item> {
-  readonly noun: 'message' | 'event';
+interface FailureList<Item> extends FailureSource<Item> {
   readonly title: string;
-  /** The fields that every request of this page has in its body. */
-  readonly requestFields: { readonly service: string; readonly consumer?: string };
-  readonly retryEffect: string;
-  readonly nameOf: (item: Item) => string;
   readonly columns: readonly Column<Item>[];
 }
 
@@ -43,7 +36,7 @@ interface Listed<Item> {
   readonly hasMore: boolean;
 }
 
-const limits = { shownMax: 20, listedMax: 1_000 } as const;
+const limits = { shownMax: 20, listedMax } as const;
 
 export function failedMessagesPage(service: string, query: Query): Page<Listed<FailedMessage>> {
   return failedPage<FailedMessage>(query, {
@@ -110,11 +103,11 @@ export function failedEventsPage(
 
 function failedPage<Item extends Failed>(
   query: Query,
-  source: FailureSource<Item>,
+  source: FailureList<Item>,
 ): Page<Listed<Item>> {
   const { noun, title, requestFields } = source;
   const { service, consumer } = requestFields;
-  const kind = kindOf(source);
+  const kind = failureKind(source);
   const columns: Column<Item>[] = [
     ...source.columns,
     { title: 'Failed', style: 'number', cell: ({ failedAtMs }) => relativeTime(failedAtMs) },
@@ -137,7 +130,8 @@ function failedPage<Item extends Failed>(
       if (listed === undefined) return html`${heading({ title, breadcrumbs })}${loading()}`;
       const { from, items, hasMore } = listed;
       const count = serviceInfo?.consumers.find(({ name }) => name === consumer)?.failedCount;
-      const all = { text: `failed ${noun}s`, count, groups: () => groupsOf(source) };
+      const list = (signal: AbortSignal) => allFailures(source, signal);
+      const all = { text: `failed ${noun}s`, count, list };
       const pageHref = (to: number): string => hrefWith({ from: to > 0 ? String(to) : '' });
       const footer = pager('The oldest come first, and up to 1,000 are listed.', {
         First: from > 0 && pageHref(0),
@@ -148,91 +142,6 @@ function failedPage<Item extends Failed>(
       return html`${heading({ title, breadcrumbs })}<section>${itemList({ kind, columns, items, all, emptyText, footer })}</section>`;
     },
   };
-}
-
-function kindOf<Item extends Failed>(source: FailureSource<Item>): Kind<Item> {
-  const { noun, requestFields, nameOf, retryEffect } = source;
-  let lastTimer: Promise<unknown> = Promise.resolve();
-  const verbFor = (route: string): Pick<Verb<Item>, 'suits' | 'apply'> => ({
-    suits: () => true,
-    async apply({ id, timer }, signal) {
-      const body = { ...requestFields, id };
-      const send = () =>
-        fetchJsonWithNulls<{ found: boolean }>(`${noun}s/${route}`, { body, signal });
-      if (timer === undefined || route !== 'retry') return (await send()).found;
-      // Concurrent requests might pass each other.
-      const sending = lastTimer.then(send, send);
-      lastTimer = sending;
-      return (await sending).found;
-    },
-  });
-  return {
-    noun,
-    nameOf,
-    keyOf: ({ id }) => id,
-    verbs: [
-      {
-        name: 'Retry',
-        participle: 'retried',
-        effects: [retryEffect],
-        ...verbFor('retry'),
-        ...(noun === 'message' && { allGroups: () => retriesOf(source) }),
-      },
-      {
-        name: 'Remove',
-        participle: 'removed',
-        effects: [`The ${noun} is deleted permanently, and nothing will act on it.`],
-        isFinal: true,
-        ...verbFor('remove'),
-      },
-    ],
-  };
-}
-
-async function oldestOf<Item>(
-  { noun, requestFields }: FailureSource<Item>,
-  limit: number,
-  signal: AbortSignal,
-): Promise<readonly Item[]> {
-  const body = { ...requestFields, limit };
-  const lists = await fetchJsonWithNulls<Record<string, Item[]>>(`${noun}s/failed`, {
-    body,
-    signal,
-  });
-  return lists[`${noun}s`] ?? [];
-}
-
-/**
- * All failed items, in groups. Those that fail from now on are left out, or the retries of a broken
- * command would never end.
- */
-async function* groupsOf<Item extends Failed>(source: FailureSource<Item>): AsyncGenerator<Item[]> {
-  const seen = new Set<string>();
-  const startMs = clusterNowMs();
-  let items = await oldestOf(source, limits.listedMax, timeoutSignal());
-  // The clock of a partition's leader may be ahead, so a listed failure may be dated after
-  // `startMs`.
-  const untilMs = Math.max(startMs, ...items.map(({ failedAtMs }) => failedAtMs));
-  while (items.length > 0) {
-    for (const { id } of items) seen.add(id);
-    yield [...items];
-    const listed = await oldestOf(source, limits.listedMax, timeoutSignal());
-    items = listed.filter(({ id, failedAtMs }) => !seen.has(id) && failedAtMs <= untilMs);
-  }
-}
-
-/** Retries the timers in the node's own steps, if it can. Yields their counts, then the rest. */
-async function* retriesOf<Item extends Failed>(
-  source: FailureSource<Item>,
-): AsyncGenerator<Item[] | number> {
-  let step: { readonly count?: number; readonly next?: unknown } = {};
-  do {
-    const body = { ...source.requestFields, after: step.next };
-    step = await fetchJsonWithNulls('messages/retry-timers', { body, signal: timeoutSignal() });
-    yield step.count ?? 0;
-  } while (step.next !== undefined);
-  for await (const group of groupsOf(source))
-    yield group.filter(({ timer }) => timer === undefined || step.count === undefined);
 }
 
 function collapsible(text: string, values: Readonly<Record<string, unknown>>): TemplateResult {

@@ -6,6 +6,7 @@ import type { JobState } from '../../recipes/queues/types.ts';
 import type { Overview } from '../../recipes/watching/overview.ts';
 import { actionButton } from '../action-dialog.ts';
 import { countIn, hrefOf, type Query } from '../address.ts';
+import { type Listing, listedItemsMax, listingOf } from '../item-actions.ts';
 import { itemList } from '../item-list.ts';
 import { type Column, countCell } from '../list-table.ts';
 import { hrefWith } from '../navigation.ts';
@@ -99,14 +100,14 @@ function jobsView({ queue, shown, offset, jobs: items }: Jobs): TemplateResult {
   // Ready and taken jobs move while they are listed, so no action is offered for all of them. To
   // remove all ready jobs, the user drains the queue.
   const isStable = shown === 'failed' || shown === 'delayed';
-  const groups = (): AsyncIterable<FoundItem[]> => groupsOf(name, shown);
+  const list = (signal: AbortSignal): Promise<Listing<FoundItem>> => allJobs(name, shown, signal);
   return html`<section>
     ${tabs('State', choices)}
     ${itemList({
       kind: jobKind(name),
       columns: columnsOf(name),
       items,
-      all: isStable ? { text: `${shown} jobs of “${name}”`, count, groups } : undefined,
+      all: isStable ? { text: `${shown} jobs of “${name}”`, count, list } : undefined,
       emptyText: `No ${offset > 0 ? 'further ' : ''}job is ${shown}.`,
       footer: pager(
         items.length > 0
@@ -122,22 +123,23 @@ function jobsView({ queue, shown, offset, jobs: items }: Jobs): TemplateResult {
   </section>`;
 }
 
-/** Lists all jobs before any is changed, because a change moves the positions of the others. */
-async function* groupsOf(name: string, shown: JobState): AsyncGenerator<FoundItem[]> {
+/** Without their values and errors, which may be large. */
+async function allJobs(
+  name: string,
+  shown: JobState,
+  signal: AbortSignal,
+): Promise<Listing<FoundItem>> {
   const jobs = new Map<number, FoundItem>();
   let offset = 0;
-  while (offset < limits.offsetMax) {
+  while (offset <= listedItemsMax) {
     const call = { kind: 'queue.jobs', name, state: shown, offset, limit: limits.listedMax };
-    const found = await callRecipe<FoundItem[]>(call, timeoutSignal());
+    const found = await callRecipe<FoundItem[]>(call, timeoutSignal(signal));
     if (found.length === 0) break;
-    for (const { item } of found) jobs.set(item.id, { state: shown, item: { ...item, json: '' } });
+    for (const job of found)
+      jobs.set(job.item.id, { ...job, error: '', item: { ...job.item, json: '' } });
     offset += found.length;
   }
-  yield [...jobs.values()];
-  if (offset >= limits.offsetMax)
-    throw new Error(
-      `one action takes about ${formatInteger(limits.offsetMax)} jobs; repeat it for the rest`,
-    );
+  return listingOf([...jobs.values()], offset > listedItemsMax);
 }
 
 function columnsOf(name: string): Column<FoundItem>[] {

@@ -5,6 +5,7 @@ import type { ClusterOverview } from '../../index.ts';
 import type { RunCounts, RunStatus, RunSummary } from '../../workflows/index.ts';
 import { hrefOf, type Query } from '../address.ts';
 import { sum } from '../history.ts';
+import { type Listing, listedItemsMax, listingOf } from '../item-actions.ts';
 import { itemList } from '../item-list.ts';
 import { type Column, countCell, listTable } from '../list-table.ts';
 import { hrefWith } from '../navigation.ts';
@@ -20,15 +21,9 @@ import {
   tabs,
 } from '../page-parts.ts';
 import { timeoutSignal } from '../requests.ts';
-import {
-  callWorkflows,
-  hasEnded,
-  runHref,
-  runKind,
-  runStatuses,
-  runTones,
-} from '../run-actions.ts';
+import { hasEnded, runHref, runKind, runStatuses, runTones } from '../run-actions.ts';
 import { capitalized, formatDuration } from '../words.ts';
+import { callWorkflows } from '../workflow-calls.ts';
 
 interface RunFilter {
   readonly workflow: string | undefined;
@@ -97,15 +92,19 @@ async function fetchRuns(
   return { counts, runs: runs.slice(0, limits.shownMax), hasOlder: runs.length === limit };
 }
 
-/** Each group continues with older runs, so a retried run that fails again is not listed twice. */
-async function* groupsOf({ workflow, status }: RunFilter): AsyncGenerator<RunSummary[]> {
+async function allRuns(
+  { workflow, status }: RunFilter,
+  signal: AbortSignal,
+): Promise<Listing<RunSummary>> {
   const limit = limits.listedMax;
-  let runs: RunSummary[] = [];
-  do {
+  const runs: RunSummary[] = [];
+  while (runs.length <= listedItemsMax) {
     const listing = { workflow, status, limit, before: runs.at(-1)?.cursor };
-    runs = (await callWorkflows<RunSummary[]>('list', listing, timeoutSignal())) ?? [];
-    yield runs;
-  } while (runs.length === limit);
+    const older = (await callWorkflows<RunSummary[]>('list', listing, timeoutSignal(signal))) ?? [];
+    runs.push(...older);
+    if (older.length < limit) return listingOf(runs);
+  }
+  return listingOf(runs, true);
 }
 
 function answerView(filter: RunFilter, answer: RunListData, cluster: ClusterOverview): unknown {
@@ -192,7 +191,7 @@ function runsView(filter: RunFilter, answer: RunListData): TemplateResult {
   const all = status && {
     text: `${status} runs${workflow === undefined ? '' : ` of ${workflow}`}`,
     count: countOf(answer, [status]),
-    groups: () => groupsOf(filter),
+    list: (signal: AbortSignal) => allRuns(filter, signal),
   };
   const state = unsettled ? 'unsettled' : (status ?? 'kept');
   return itemList({
