@@ -40,7 +40,7 @@ async function planOf(task: Task): Promise<Plan | undefined> {
   try {
     return await task.action.plan(task.stop.signal, task.choice);
   } catch (error) {
-    advance(task, { phase: 'failed', message: `There is no plan: ${reasonOf(error)}.` });
+    advance(task, { phase: 'failed', message: sentence(`There is no plan: ${reasonOf(error)}`) });
     return undefined;
   }
 }
@@ -61,7 +61,7 @@ async function confirm(task: Task): Promise<void> {
   } catch (error) {
     const isUnsure = !(error instanceof Refusal) && !task.action.changesNothing;
     const uncertaintyNote = isUnsure
-      ? ' The change may have been made, or a part of it: look before you repeat it.'
+      ? ' The outcome is unknown. The change may have been made, or a part of it: look before you repeat it.'
       : '';
     advance(task, {
       phase: 'failed',
@@ -132,7 +132,7 @@ function choices({ action, choice }: Task): TemplateResult | undefined {
 
 function planView({ steps, table: rows = [], cautions = [] }: Plan): TemplateResult {
   return html`
-    <div><h3>Plan</h3><ol>${steps.map((step) => html`<li>${step}</li>`)}</ol></div>
+    <div><h3>Plan</h3><ol>${steps.map((step) => html`<li>${prose(step)}</li>`)}</ol></div>
     ${rows.length > 1 ? table(rows) : nothing}
     ${cautions.map((caution) => notice('warning', caution))}`;
 }
@@ -141,7 +141,7 @@ function partView({ title, count, entries }: ActionOutcome['parts'][number]): Te
   const groups = [...Map.groupBy(entries, ({ reason }) => reason)].map(
     ([reason, groupEntries]) => html`<li>
       ${groupEntries.map(({ name, href }) => html`<a href=${href ?? nothing}>${name}</a> `)}
-      ${reason && html`<p class="muted">${reason}</p>`}
+      ${reason && html`<p class="muted">${prose(reason)}</p>`}
     </li>`,
   );
   const rest =

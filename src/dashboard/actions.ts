@@ -238,17 +238,23 @@ function connected({ nodes }: ClusterOverview): string[] {
   return nodes.flatMap(({ nodeId, absence }) => (absence === 'not-connected' ? [] : [nodeId]));
 }
 
-/** One row for all partitions in which a step is the same. */
+/**
+ * One row for all partitions in which a step is the same. After an interrupted change, some have
+ * fewer steps left than others, so the rows are ordered by the number of steps that follow.
+ */
 function stepsTable(steps: StepsJson['steps']): string[][] {
   const verbs = { addVoter: 'votes', addLearner: 'copies', remove: 'leaves' };
+  const ordered = [...Map.groupBy(steps, ({ partition }) => partition).values()]
+    .flatMap((own) => own.map((step, at) => ({ ...step, leftCount: own.length - at })))
+    .sort((one, other) => other.leftCount - one.leftCount);
   const groups = Map.groupBy(
-    steps,
-    ({ changes, voters }) =>
-      `${changes.map(({ kind, node }) => `${node} ${verbs[kind]}`).join(', ')}\n${voters.join(', ')}`,
+    ordered,
+    ({ changes, voters, leftCount }) =>
+      `${changes.map(({ kind, node }) => `${node} ${verbs[kind]}`).join(', ')}\n${voters.join(', ')}\n${leftCount}`,
   );
   const rows = [...groups].map(([cells, group]) => [
     formatIdRanges(group.map(({ partition }) => partition)),
-    ...cells.split('\n'),
+    ...cells.split('\n', 2),
   ]);
   return [['Partitions', 'Step', 'Voters then'], ...rows];
 }

@@ -17,16 +17,20 @@ export interface BatchResult<Item> {
   readonly refused: { readonly item: Item; readonly reason: string }[];
   /** Items whose requests failed, but may have taken effect. */
   readonly indeterminate: Item[];
+  /** A step of the node has failed, but may have taken effect on items that are not known. */
+  isStepIndeterminate?: boolean;
   /** Why the rest was not tried. */
   stopReason?: string;
 }
+
+/** The node applies the action to items of its choice. @returns their number */
+export type NodeStep = () => Promise<number>;
 
 /** Reads whether an item is still the one that the user has confirmed. */
 export type Check<Item> = (item: Item) => Promise<boolean>;
 
 export interface Batch<Item> {
-  /** A number stands for items to which the node has applied the action in one step. */
-  readonly groups: AsyncIterable<readonly Item[] | number> | Iterable<readonly Item[]>;
+  readonly groups: AsyncIterable<readonly Item[] | NodeStep> | Iterable<readonly Item[]>;
   /** Called for each group. An item that does not pass the check is left as it is. */
   readonly newCheck?: (() => Check<Item>) | undefined;
   /** @returns whether it has changed anything */
@@ -53,8 +57,11 @@ export async function runBatch<Item>(batch: Batch<Item>): Promise<BatchResult<It
   const result: BatchResult<Item> = { doneCount: 0, unchanged: [], refused: [], indeterminate: [] };
   try {
     for await (const group of batch.groups) {
-      if (typeof group === 'number') {
-        result.doneCount += group;
+      if (typeof group === 'function') {
+        result.doneCount += await group().catch((error: unknown) => {
+          result.isStepIndeterminate = !isDefiniteRefusal(error);
+          throw error;
+        });
         batch.onProgress(result);
         if (batch.signal.aborted) return { ...result, stopReason: stoppedByUser };
         continue;
@@ -69,6 +76,10 @@ export async function runBatch<Item>(batch: Batch<Item>): Promise<BatchResult<It
     result.stopReason = reasonOf(error);
   }
   return result;
+}
+
+function isDefiniteRefusal(error: unknown): error is Refusal {
+  return error instanceof Refusal && !error.mayHaveCommitted;
 }
 
 async function runWorker<Item>(
@@ -86,10 +97,10 @@ async function runWorker<Item>(
       if (isMeant !== false && (await apply(item))) result.doneCount += 1;
       else result.unchanged.push(item);
     } catch (error) {
-      const isDefiniteRefusal = error instanceof Refusal && !error.mayHaveCommitted;
-      if (isDefiniteRefusal) result.refused.push({ item, reason: error.message });
+      const isRefused = isDefiniteRefusal(error);
+      if (isRefused) result.refused.push({ item, reason: error.message });
       else result.indeterminate.push(item);
-      if (!isDefiniteRefusal || !perItemErrorCodes.includes(error.code))
+      if (!isRefused || !perItemErrorCodes.includes(error.code))
         result.stopReason ??= reasonOf(error);
     }
     onProgress(result);

@@ -1,7 +1,7 @@
 // The actions on failed messages and events. The node lists only the oldest of them, and the later
 // ones move up as the oldest are retried or removed.
 
-import type { Check } from './batch.ts';
+import type { Check, NodeStep } from './batch.ts';
 import type { Kind, Listing, Verb } from './item-actions.ts';
 import { fetchJsonWithNulls, timeoutSignal } from './requests.ts';
 import { clusterNowMs } from './state.ts';
@@ -118,16 +118,18 @@ export async function allFailures<Item extends Failed>(
   return { count: undefined, caution, groups };
 }
 
-/** Retries the timers in the node's own steps, if it can. Yields their counts, then the rest. */
+/** Retries the timers in the node's own steps, if it can. Yields these, then the rest. */
 async function* retriesOf<Item extends Failed>(
   source: FailureSource<Item>,
-): AsyncGenerator<Item[] | number> {
+): AsyncGenerator<Item[] | NodeStep> {
   let step: { readonly count?: number; readonly next?: unknown } = {};
-  do {
+  const retryTimers: NodeStep = async () => {
     const body = { ...source.requestFields, after: step.next };
     step = await fetchJsonWithNulls('messages/retry-timers', { body, signal: timeoutSignal() });
-    yield step.count ?? 0;
-  } while (step.next !== undefined);
+    return step.count ?? 0;
+  };
+  do yield retryTimers;
+  while (step.next !== undefined);
   for await (const group of (await allFailures(source, timeoutSignal())).groups())
     yield group.filter(({ timer }) => timer === undefined || step.count === undefined);
 }

@@ -8,14 +8,14 @@ import { hrefOf } from './address.ts';
 import { findingsOf, linkOf, worstOf } from './links.ts';
 import { type Page, type Section, sections } from './page.ts';
 import { emptyState, heading } from './page-parts.ts';
-import { icon, notice } from './parts.ts';
+import { icon, notice, prose } from './parts.ts';
 import { signOut } from './polling.ts';
 import { tokenKey } from './requests.ts';
 import { mayShow, state } from './state.ts';
 import { switchTheme } from './theme.ts';
 import { verdictOf } from './verdict.ts';
 import { findingsView } from './why.ts';
-import { capitalized, formatAge, timeOfDay } from './words.ts';
+import { capitalized, formatAge, sentence, timeOfDay } from './words.ts';
 
 export function topBar(): TemplateResult {
   const { cluster, staleReason, access, nowMs, answeredMs, address } = state;
@@ -74,7 +74,7 @@ function contentOf(page: Page, cluster: ClusterOverview): unknown {
 function fullVerdict(): TemplateResult {
   const { tone, headline, detail } = verdictOf(state);
   return html`<div class="verdict ${tone}">
-    ${icon(tone)}<div><h1 tabindex="-1" aria-live="polite">${headline}</h1><p>${detail}</p></div>
+    ${icon(tone)}<div><h1 tabindex="-1" aria-live="polite">${headline}</h1><p>${prose(detail)}</p></div>
   </div>`;
 }
 
@@ -87,7 +87,7 @@ function shortVerdict(): TemplateResult | undefined {
   const cluster = state.cluster && withoutSectionWarnings(state.cluster);
   if (verdictOf({ ...state, cluster }).tone === 'good') return undefined;
   return html`<p class="verdict short ${tone}" aria-live="polite">
-    ${icon(tone)}<span class="spacer"><b>${headline}</b> ${state.staleReason && detail}</span><a href=${hrefOf([])}>Why?</a>
+    ${icon(tone)}<span class="spacer"><b>${headline}</b> ${state.staleReason && prose(detail)}</span><a href=${hrefOf([])}>Why?</a>
   </p>`;
 }
 
@@ -103,5 +103,8 @@ function withoutSectionWarnings(cluster: ClusterOverview): ClusterOverview {
 function failureView(): TemplateResult {
   const { error, answeredMs } = state.pageData;
   const since = answeredMs === undefined ? '' : ` What you see is from ${timeOfDay(answeredMs)}.`;
-  return notice('warning', `No current answer: ${error}.${since} This page keeps trying.`);
+  return notice(
+    'warning',
+    `${sentence(`No current answer: ${error}`)}${since} This page keeps trying.`,
+  );
 }

@@ -4,10 +4,11 @@
 // An action is for the items that existed when its dialog was opened, and never for later ones.
 
 import type { Action, ActionOutcome, Plan } from './actions.ts';
-import { type Batch, type BatchResult, runBatch } from './batch.ts';
+import { type Batch, runBatch } from './batch.ts';
+import { outcomeOf, triedCount } from './batch-report.ts';
 import { timeoutSignal } from './requests.ts';
 import { state, update } from './state.ts';
-import { formatInteger, pluralize, sentence } from './words.ts';
+import { formatInteger, pluralize } from './words.ts';
 
 export interface Kind<Item> {
   /** Such as `run`. */
@@ -57,9 +58,6 @@ export interface Listing<Item> {
 
 /** A listing ends with the page that reaches this many items. The node lists no further jobs. */
 export const listedItemsMax = 100_000;
-
-/** How many items the report of an action lists under each outcome. */
-const namedMax = 100;
 
 export function listingOf<Item>(items: readonly Item[], hasMore = false): Listing<Item> {
   const caution = 'One action takes no more than these. Repeat it for the rest.';
@@ -114,50 +112,7 @@ function planFor<Item>(kind: Kind<Item>, verb: Verb<Item>, listing: Listing<Item
       },
     });
     update({ selectedKeys: new Set() });
-    return outcomeOf(kind, verb, result);
+    return outcomeOf(result, { ...kind, participle: verb.participle, count });
   }
   return { steps: verb.effects, cautions: caution ? [caution] : [], isFixed: true, run };
-}
-
-function triedCount({
-  doneCount,
-  unchanged,
-  refused,
-  indeterminate,
-}: BatchResult<unknown>): number {
-  return doneCount + unchanged.length + refused.length + indeterminate.length;
-}
-
-function outcomeOf<Item>(
-  kind: Kind<Item>,
-  verb: Verb<Item>,
-  result: BatchResult<Item>,
-): ActionOutcome {
-  const { doneCount, unchanged, refused, indeterminate, stopReason } = result;
-  const were = (count: number): string =>
-    pluralize(count, `${kind.noun} was`, `${kind.noun}s were`);
-  const part = (title: string, entries: readonly { item: Item; reason?: string }[]) => ({
-    title,
-    count: entries.length,
-    entries: entries.slice(0, namedMax).map(({ item, reason }) => ({
-      name: kind.nameOf(item),
-      href: kind.hrefOf?.(item),
-      reason,
-    })),
-  });
-  const bare = (items: readonly Item[]): { item: Item }[] => items.map((item) => ({ item }));
-  const parts = [
-    part(`${were(refused.length)} refused`, refused),
-    part(
-      `${pluralize(indeterminate.length, kind.noun)} may have been ${verb.participle}`,
-      bare(indeterminate),
-    ),
-    part(`${were(unchanged.length)} gone or in another state by then`, bare(unchanged)),
-  ].filter(({ count }) => count > 0);
-  const stop = stopReason === undefined ? '' : ` No others were tried. ${sentence(stopReason)}`;
-  return {
-    tone: parts.length === 0 && stopReason === undefined ? 'good' : 'warning',
-    message: `${doneCount === 0 ? `No ${kind.noun} was` : were(doneCount)} ${verb.participle}.${stop}`,
-    parts,
-  };
 }

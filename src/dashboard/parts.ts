@@ -28,13 +28,20 @@ export function nodeName(nodeId: string, text = nodeId): TemplateResult {
   return html`<span class="name colour-${at % colourCount}" title=${nodeId}>${text}</span>`;
 }
 
-/** Renders text between backticks as code. */
-export function prose(text: string): readonly unknown[] {
-  return text.split('`').map((part, at) => (at % 2 === 0 ? part : html`<code>${part}</code>`));
+/** Renders text between two backticks as code. A single backtick stays. */
+export function prose(text: string, quoted = /`([^`]+)`/): readonly unknown[] {
+  return text.split(quoted).map((part, at) => (at % 2 === 0 ? part : html`<code>${part}</code>`));
 }
 
-export function notice(tone: Tone, text: string): TemplateResult {
-  return html`<p class="notice ${tone}">${icon(tone)}<span>${prose(text)}</span></p>`;
+/** As `prose`, for a text that may quote the application's data: only commands become code. */
+export function proseWithData(text: string): readonly unknown[] {
+  return prose(text, /`(kommander [^`]+)`/);
+}
+
+/** A string is `prose`. A text with the user's own words is given as a template. */
+export function notice(tone: Tone, text: string | TemplateResult): TemplateResult {
+  const content = typeof text === 'string' ? prose(text) : text;
+  return html`<p class="notice ${tone}">${icon(tone)}<span>${content}</span></p>`;
 }
 
 /** The first row has the titles. */

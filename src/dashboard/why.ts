@@ -8,7 +8,7 @@ import { moveLeader, split } from './actions.ts';
 import { addressOf, hrefOf } from './address.ts';
 import { linkOf } from './links.ts';
 import { hrefWith, replaceAddress } from './navigation.ts';
-import { icon, nodeName, notice, prose, table } from './parts.ts';
+import { icon, nodeName, notice, prose, proseWithData, table } from './parts.ts';
 import { state } from './state.ts';
 import { capitalized, formatBytes, formatInteger, sentence } from './words.ts';
 
@@ -26,7 +26,7 @@ export function findingsView(unsortedFindings: readonly Finding[]): TemplateResu
       <details class=${severity} data-cause=${cause} ?open=${cause === 'quorum-lost' || (at < unfoldedMax && severity !== 'info')}>
         <summary>${icon(severity)}<b>${capitalized(summary, state.cluster?.nodes)}</b><small class="wide">${cause}</small>${links[at]}</summary>
         <div class="reasons">
-          <div><h4>Evidence</h4><ul>${evidence.map((line) => html`<li>${line}</li>`)}</ul></div>
+          <div><h4>Evidence</h4><ul>${evidence.map((line) => html`<li>${proseWithData(line)}</li>`)}</ul></div>
           <div><h4>Next step</h4><p>${prose(nextStep)}</p></div>
         </div>
       </details>`,
@@ -64,7 +64,7 @@ function panel(explanation: Explanation | undefined): TemplateResult {
       <button class="quiet" @click=${close}>Close</button>
     </header>
     ${partition && key && notice('info', `This partition owns the key “${key}”.`)}
-    ${problem && notice('warning', `No current answer: ${problem}.`)}
+    ${problem && notice('warning', sentence(`No current answer: ${problem}`))}
     ${problem || explanation ? nothing : html`<p class="muted">Asking the nodes…</p>`}
     ${partition && answersView(partition)}
     ${findingsView(findings)}
@@ -74,6 +74,7 @@ function panel(explanation: Explanation | undefined): TemplateResult {
 function answersView({ partitionId, answers, replicas }: PartitionExplanation): TemplateResult {
   const { stateBytes } =
     state.cluster?.partitions.find((each) => each.partitionId === partitionId) ?? {};
+  const answer = (text: string): unknown => proseWithData(sentence(text, state.cluster?.nodes));
   const rows = replicas.map(
     ({ nodeId, role, stopped, learners, term, lastIndex, commitIndex, lastApplied }) => {
       const part = learners.includes(nodeId) ? 'learner' : role.replace('preC', 'pre-c');
@@ -85,9 +86,9 @@ function answersView({ partitionId, answers, replicas }: PartitionExplanation): 
     },
   );
   return html`
-    <div><h3>Who leads?</h3><p>${sentence(answers.leader, state.cluster?.nodes)}</p></div>
-    <div><h3>What do writes wait for?</h3><p>${sentence(answers.writes, state.cluster?.nodes)}</p></div>
-    <div><h3>What keeps the log?</h3><p>${sentence(answers.log, state.cluster?.nodes)}</p></div>
+    <div><h3>Who leads?</h3><p>${answer(answers.leader)}</p></div>
+    <div><h3>What do writes wait for?</h3><p>${answer(answers.writes)}</p></div>
+    <div><h3>What keeps the log?</h3><p>${answer(answers.log)}</p></div>
     ${stateBytes === undefined ? nothing : html`<div><h3>How large is its state?</h3><p>About ${formatBytes(stateBytes)}.</p></div>`}
     ${table([['Node', 'Role', 'Term', 'Last entry', 'Committed', 'Applied'], ...rows])}`;
 }

@@ -142,6 +142,8 @@ suite('a final action on a list', { skip: skipWithoutBrowser, timeout: 600_000 }
       await review('Remove all');
       await fail(1, () => send('new'));
       await fail(1, async () => node.retryFailedMessage(closed, String((await failed())[0]?.id)));
+      // The page learns a time that lies after these failures.
+      for (const _ of numbers(2)) await site.page.waitForResponse('**/v1/cluster');
       await site.confirm('Remove all', 'remove');
       await press(site.dialog, 'Close');
       const left = await failed();

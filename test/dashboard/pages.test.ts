@@ -166,7 +166,7 @@ suite('the pages of the dashboard', { skip: skipWithoutBrowser, timeout: 600_000
       [['workflows', 'checkout', markup], 'There is no such run'],
       [['workflows', markup], 'There is no such workflow'],
       [['queues', 'mails', '999'], 'There is no such job'],
-      [['queues', 'mail'], 'There is no such queue'],
+      [['queues', 'mail'], 'No job is in a queue of this name'],
       [['services', markup], 'There is no such service'],
       [['services', markup, 'messages'], 'this node has no service'],
       [['nodes'], 'This address names no page'],

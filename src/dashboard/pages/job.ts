@@ -24,7 +24,14 @@ export function jobPage(name: string, id: string): Page<readonly FoundItem[]> {
   ] as const;
   // Digits may be the id of one job, and the unique id of another. Both are shown then.
   const ids = /^\d{1,15}$/.test(id) ? [Number(id), id] : [id];
-  const none = `The queue has no job with this id or unique id. One that is done is not kept.`;
+  let wasFound = false;
+  const none = (): TemplateResult =>
+    wasFound
+      ? emptyState('The job has left the queue', 'A job that is done or removed is not kept.')
+      : emptyState(
+          'There is no such job',
+          'The queue has no job with this id or unique id. One that is done is not kept.',
+        );
   return {
     title: `Job ${id}`,
     needsFullAccess: true,
@@ -34,11 +41,12 @@ export function jobPage(name: string, id: string): Page<readonly FoundItem[]> {
           callRecipe<FoundItem | undefined>({ kind: 'queue.find', name, id }, signal),
         ),
       );
+      wasFound ||= found.some((it) => it !== undefined);
       return [...new Map(found.flatMap((it) => it ?? []).map((it) => [it.item.id, it])).values()];
     },
     view(jobs) {
       if (!jobs?.length)
-        return html`${heading({ title: `Job ${id}`, breadcrumbs })}${jobs ? emptyState('There is no such job', none) : loading()}`;
+        return html`${heading({ title: `Job ${id}`, breadcrumbs })}${jobs ? none() : loading()}`;
       return jobs.map((job) => {
         const badge = statusBadge(job.state === 'failed' ? 'warning' : 'info', job.state);
         const tools = itemButtons(jobKind(name), job);

@@ -44,13 +44,14 @@ export function queuePage(name: string, query: Query): Page<Jobs | 'absent'> {
     title: name,
     needsFullAccess: true,
     async read(signal) {
-      const queue = await statusOf(name, signal);
+      const earlier = state.pageData.answer as Partial<Jobs> | undefined;
+      // The node forgets a queue with its last job, which a user of this page has just removed.
+      const queue = (await statusOf(name, signal)) ?? (earlier?.queue && emptyQueue(name));
       if (queue === undefined) return 'absent';
       // Keeps the tab, so that it does not change by itself when a retry empties its list.
-      const earlier = (state.pageData.answer as Partial<Jobs> | undefined)?.shown;
       const shown =
         jobStates.find((each) => each === query.state) ??
-        earlier ??
+        earlier?.shown ??
         jobStates.find((each) => queue[each] > 0) ??
         'ready';
       const offset = Math.min(countIn(query.from), limits.offsetMax);
@@ -59,7 +60,7 @@ export function queuePage(name: string, query: Query): Page<Jobs | 'absent'> {
     },
     view(answer) {
       if (typeof answer !== 'object')
-        return html`${heading({ title: name, breadcrumbs })}${answer ? emptyState('There is no such queue, or it is empty', 'A queue is kept while it has jobs or is paused.') : loading()}`;
+        return html`${heading({ title: name, breadcrumbs })}${answer ? emptyState('No job is in a queue of this name', 'A queue is kept only while it has jobs or is paused.') : loading()}`;
       const { queue } = answer;
       const tools = html`${searchForm('Id or unique id', (id) => hrefOf(['queues', name, id]))}
         ${actionButton(queue.isPaused ? 'Resume' : 'Pause', pauseQueue(name, !queue.isPaused))}
@@ -82,6 +83,10 @@ async function statusOf(name: string, signal: AbortSignal): Promise<QueueStatus 
     signal,
   });
   return queues.find((each) => each.name === name);
+}
+
+function emptyQueue(name: string): QueueStatus {
+  return { name, ready: 0, taken: 0, delayed: 0, failed: 0, isPaused: false, isStalled: false };
 }
 
 function jobsView({ queue, shown, offset, jobs: items }: Jobs): TemplateResult {

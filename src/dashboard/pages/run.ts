@@ -47,16 +47,27 @@ export function runPage(
     ['Workflows', hrefOf(['workflows'])],
     [workflow, hrefOf(['workflows', workflow])],
   ] as const;
+  let wasFound = false;
   return {
     title,
     needsFullAccess: true,
-    read: async (signal) => ({ run: await askTimeline(timelineRequest, signal) }),
+    async read(signal) {
+      const run = await askTimeline(timelineRequest, signal);
+      wasFound ||= run !== undefined;
+      return { run };
+    },
     view(answer) {
       const { run } = answer ?? {};
       if (run !== undefined)
         return html`${heading({ title, breadcrumbs, badge: runCondition(run), tools: buttonsOf(run) })}${runView(run)}`;
       const reason = `No run of ${workflow} with this id is kept. It was never started, or was removed, or has ended and made room for later ones.`;
-      return html`${heading({ title, breadcrumbs })}${answer ? emptyState('There is no such run', reason) : loading()}`;
+      const none = wasFound
+        ? emptyState(
+            'The run is no longer kept',
+            'It was removed, or has made room for later ones.',
+          )
+        : emptyState('There is no such run', reason);
+      return html`${heading({ title, breadcrumbs })}${answer ? none : loading()}`;
     },
   };
 }

@@ -10,7 +10,7 @@ import { type Column, listTable } from '../list-table.ts';
 import { hrefWith, navigateTo } from '../navigation.ts';
 import type { Page } from '../page.ts';
 import { emptyState, heading, loading, pager, tabs, textBlock } from '../page-parts.ts';
-import { notice } from '../parts.ts';
+import { notice, prose } from '../parts.ts';
 import { fetchJsonWithNulls, Refusal, send } from '../requests.ts';
 import { type PageRequest, rowLimits, selectOf, shownCell } from '../table-rows.ts';
 import { formatInteger } from '../words.ts';
@@ -122,7 +122,7 @@ function tableLink(service: string, name: string): TemplateResult {
 }
 
 function tablesView(service: string, items: Tables): TemplateResult {
-  if (typeof items === 'string') return emptyState('There are no tables', `${items}.`);
+  if (typeof items === 'string') return emptyState('There are no tables', prose(`${items}.`));
   if (items.length === 0) return emptyState('There are no tables', 'The schema has none.');
   const columns: Column<TableDescription>[] = [
     { title: 'Table', style: 'name', cell: ({ name }) => tableLink(service, name) },
