@@ -22,7 +22,7 @@ export function topBar(): TemplateResult {
   const source = staleReason
     ? html`<span class="source warning">Stale for ${formatAge(nowMs - answeredMs)}</span>`
     : html`<span class="source info" title="Cluster ${cluster?.clusterId}">Live from node ${cluster?.nodeId}</span>`;
-  const leave = html`<button class="quiet" @click=${() => signOut('no-token')}>Sign out</button>`;
+  const leave = html`<button class="quiet" @click=${() => signOut()}>Sign out</button>`;
   return html`<header class="top">
     <img src="dashboard/icon.svg" alt="" width="24" height="24" />
     <b class=${cluster ? 'widest' : ''}>Kommander</b>

@@ -11,7 +11,8 @@ import { withReports } from './calls.ts';
 import { withEvents } from './events.ts';
 import { lastReports, withPoint } from './history.ts';
 import { fetchJson, Refusal, reasonOf, timeoutSignal, tokenKey } from './requests.ts';
-import { mayShow, type State, state, update } from './state.ts';
+import { mayShow, state, update } from './state.ts';
+import { refusedTokens } from './token-problems.ts';
 
 /** Milliseconds by which an answer may be overdue before the page says so. */
 const lateMs = 5_000;
@@ -146,12 +147,13 @@ function withKnownZones(cluster: ClusterOverview): ClusterOverview {
 
 function noteFailure(error: unknown): void {
   const reason = error instanceof Refusal ? error.reason : undefined;
-  if (reason === 'no-token' || reason === 'wrong-token' || reason === 'keys-only') signOut(reason);
+  const problem = refusedTokens.get(reason);
+  if (problem !== undefined) signOut(sessionStorage.getItem(tokenKey) ? problem : undefined);
   else update({ staleReason: reasonOf(error), signIn: undefined });
 }
 
 /** Forgets the token, and everything that the page has shown with it. */
-export function signOut(signIn: NonNullable<State['signIn']>): void {
+export function signOut(problem?: string): void {
   clusterPoll.abort();
   pagePoll.abort();
   pageTimes = {};
@@ -159,7 +161,7 @@ export function signOut(signIn: NonNullable<State['signIn']>): void {
   reports = [];
   sessionStorage.removeItem(tokenKey);
   update({
-    signIn,
+    signIn: { problem },
     cluster: undefined,
     staleReason: undefined,
     points: [],

@@ -21,7 +21,7 @@ export interface State extends Contact {
   /** The keys of the rows whose boxes are checked. */
   selectedKeys: ReadonlySet<string>;
   /** Set while the page asks for a token. */
-  signIn?: 'no-token' | 'wrong-token' | 'keys-only' | undefined;
+  signIn?: { readonly problem?: string | undefined } | undefined;
   /** The history that the plots show. */
   points: readonly Point[];
   /** The nodes' reports of the last minute, if there are services. */
