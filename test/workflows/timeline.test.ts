@@ -53,3 +53,52 @@ for (const holdGeneration of [7, 8, 9])
     );
     assert.equal(await timeline({ ...name, id: 'b' }), undefined);
   });
+
+test('no attempt in a timeline includes the wait for a retry of its run', async () => {
+  const failureCounts = { first: 2, second: 2 };
+  const flaky = defineWorkflow('flaky', async (flow) => {
+    for (const name of ['first', 'second'] as const)
+      await flow.step(name, () => assert.ok(failureCounts[name]-- <= 0), { attempts: 1 });
+  });
+  await using cluster = await testCluster({ nodes: 1, machines: { workflows: workflowMachine } });
+  await using flows = openWorkflows(cluster.node());
+  flows.work([flaky], { onError() {} });
+  await flows.start(flaky, undefined, { id: 'a' });
+  const waitMs = 60_000;
+  const timeline = () =>
+    cluster.node().service(workflowMachine).timeline({ workflow: 'flaky', id: 'a' });
+  assert.equal((await timeline())?.retryWait, undefined);
+  for (const status of ['failed', 'failed', 'failed', 'completed'] as const) {
+    await cluster.advance(waitMs);
+    await flows.retry(flaky, 'a');
+    await reached({ cluster, flows }, [flaky, 'a'], status);
+    const { steps = [], retryWait } = (await timeline()) ?? {};
+    for (const { fromMs, untilMs } of steps.flatMap(({ phases }) => phases))
+      assert.ok(Number(untilMs) - fromMs < waitMs / 2);
+    assert.ok(retryWait && retryWait.untilMs - retryWait.fromMs > waitMs / 2);
+  }
+  assert.equal((await timeline())?.steps[0]?.phases[0]?.isLengthUnknown, true);
+});
+
+test('the first step after continueAsNew does not begin at the start of the run', async () => {
+  const waitMs = 60_000;
+  const rounds = defineWorkflow('rounds', async (flow, round: number): Promise<void> => {
+    await flow.step('work', () => {});
+    if (round > 0) return;
+    await flow.sleep('nap', waitMs);
+    await flow.continueAsNew(1);
+  });
+  await using cluster = await testCluster({ nodes: 1, machines: { workflows: workflowMachine } });
+  await using flows = openWorkflows(cluster.node());
+  flows.work([rounds]);
+  await flows.start(rounds, 0, { id: 'a' });
+  await cluster.advance(2 * waitMs);
+  await reached({ cluster, flows }, [rounds, 'a'], 'completed');
+  const run = await cluster
+    .node()
+    .service(workflowMachine)
+    .timeline({ workflow: 'rounds', id: 'a' });
+  const [work] = run?.steps[0]?.phases ?? [];
+  assert.ok(work && Number(work.untilMs) - work.fromMs < waitMs / 2);
+  assert.equal(run?.retryWait, undefined);
+});

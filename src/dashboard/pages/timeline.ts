@@ -68,7 +68,8 @@ export function timelineView(run: Timeline): TemplateResult {
 
 function chartView(run: Timeline): TemplateResult {
   const isFinished = hasEnded(run);
-  const phases = run.steps.flatMap((step) => step.phases);
+  const rows = rowsOf(run);
+  const phases = rows.flatMap((row) => ('phases' in row ? row.phases : row));
   const endMs = Math.max(
     isFinished ? run.sinceMs : clusterNowMs(),
     ...phases.map((it) => it.fromMs),
@@ -87,11 +88,33 @@ function chartView(run: Timeline): TemplateResult {
     </div>
     ${folds.length > 0 ? html`<div class="folds"><div class="track">${folds}</div></div>` : nothing}
     <ol aria-label="Steps">${repeat(
-      run.steps,
-      ({ name }) => name,
-      (step) => stepView(step, drawing),
+      rows,
+      (row) => ('phases' in row ? row.name : ''),
+      (row) => ('phases' in row ? stepView(row, drawing) : retryWaitView(row, drawing)),
     )}</ol>
   </div>`;
+}
+
+/** The steps of the page, and the wait for a retry if it lies among them. */
+function rowsOf(run: Timeline): (TimelineStep | Phase)[] {
+  const { steps, retryWait, from } = run;
+  if (retryWait === undefined) return [...steps];
+  const at = steps.findIndex(({ phases }) => phases.some((it) => it.fromMs >= retryWait.untilMs));
+  const isOnOtherPage = at === -1 ? steps.length === run.stepsMax : at === 0 && from > 0;
+  const rows: (TimelineStep | Phase)[] = [...steps];
+  if (!isOnOtherPage)
+    rows.splice(at === -1 ? rows.length : at, 0, { outcome: 'pause', ...retryWait });
+  return rows;
+}
+
+function retryWaitView(wait: Phase, drawing: Drawing): TemplateResult {
+  return html`<li><div class="step">
+    <div class="label">
+      ${icon('unknown')}<div>Wait for the retry <small>with the attempts that it has replaced</small></div>
+    </div>
+    <div class="track"><i class="phase pause" .style=${positionStyle(drawing, wait)}></i></div>
+    <span class="number">${lengthOf([wait], drawing)}</span>
+  </div></li>`;
 }
 
 function positionStyle(
@@ -134,9 +157,10 @@ function toneOf({ status }: TimelineStep, { isFinished }: Drawing): Tone {
 }
 
 function lengthOf(phases: readonly Phase[], { endMs }: Drawing): string {
-  const [first, last] = [phases[0], phases.at(-1)];
-  if (first === undefined || last === undefined) return '';
-  return `${first.isStartUnknown ? '≈ ' : ''}${formatDuration((last.untilMs ?? endMs) - first.fromMs)}`;
+  const [first, last] = [phases.find((it) => !it.isLengthUnknown), phases.at(-1)];
+  if (last === undefined) return '';
+  if (first === undefined) return 'unknown';
+  return `${phases[0]?.isStartUnknown ? '≈ ' : ''}${formatDuration((last.untilMs ?? endMs) - first.fromMs)}`;
 }
 
 function notesOf(step: TimelineStep, { isFinished }: Drawing): unknown[] {

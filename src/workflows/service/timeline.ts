@@ -2,7 +2,7 @@
 // attempts. It is not public, and unlike `inspect` its answer does not grow with the history.
 
 import type { Problem } from '../problems.ts';
-import { type Entry, isEffectNote, isStop, isUndo } from './entries.ts';
+import { type Entry, isEffectNote, isNote, isStop, isUndo } from './entries.ts';
 import { refusalOfRetry } from './run-commands.ts';
 import { type AnyShard, nameOf, type Run, type RunName } from './state.ts';
 import { detailsOf, type RunDetails, type StepSummary } from './views.ts';
@@ -30,9 +30,11 @@ export interface Phase {
   readonly untilMs?: number | undefined;
   /**
    * The history records only the end of a first attempt, so `fromMs` is the time of the write
-   * before that.
+   * before that, or of the retry of the run.
    */
   readonly isStartUnknown?: boolean;
+  /** It has followed a retry whose time is not kept, so `fromMs` is only its end. */
+  readonly isLengthUnknown?: boolean;
   /** Except in the opened step, it has only a name and a message. */
   readonly error?: Problem | undefined;
 }
@@ -57,6 +59,17 @@ export interface Timeline extends RunDetails {
   /** Why a retry would be refused with RETRY_UNSAFE. */
   readonly obstacle?: string | undefined;
   readonly hasContinued: boolean;
+  /**
+   * From the last thing that the history keeps to the last retry of the run. The attempts that
+   * retries have dropped lie in it. Releases up to 0.12.0 do not tell it.
+   */
+  readonly retryWait?: { readonly fromMs: number; readonly untilMs: number } | undefined;
+}
+
+/** When the present history began, and when the run was last retried since. */
+interface Beginnings {
+  readonly firstMs: number;
+  readonly retriedMs: number | undefined;
 }
 
 /** A position beyond the last step gives the last page. */
@@ -73,7 +86,8 @@ export function timelineOf(
   const from = Math.min(request.from ?? 0, lastFrom);
   const page = all.slice(from, from + stepsMax);
   const entries = [...run.history, ...(run.arrived ?? [])];
-  const phases = phasesOf(entries, page, run.startedAtMs);
+  const beginnings = beginningsOf(run);
+  const phases = phasesOf(entries, page, beginnings);
   const steps = page.map((step): TimelineStep => {
     const stepPhases = withRunning(phases.get(step.name) ?? [], step).slice(-phasesMax);
     if (step.name !== request.opened)
@@ -95,7 +109,29 @@ export function timelineOf(
     problem: run.history.find(isStop)?.error,
     obstacle: run.status === 'failed' ? refusalOfRetry(run, { version }) : undefined,
     hasContinued: run.continuation !== undefined,
+    retryWait: retryWaitOf(entries, beginnings),
   };
+}
+
+/**
+ * The history has no entry for every retry. But a retry, as `continueAsNew`, gives the run a new
+ * stamp, and that is a UUID of version 7, whose first 48 bits are its time.
+ */
+function beginningsOf({ uid, stamp, continuation, startedAtMs }: Run): Beginnings {
+  const timeOf = (id: string): number => Number.parseInt(id.replace('-', '').slice(0, 12), 16);
+  return {
+    firstMs: continuation === undefined ? startedAtMs : timeOf(continuation.uid),
+    retriedMs: stamp === (continuation?.uid ?? uid) ? undefined : timeOf(stamp),
+  };
+}
+
+function retryWaitOf(
+  entries: readonly Entry[],
+  { firstMs, retriedMs }: Beginnings,
+): Timeline['retryWait'] {
+  if (retriedMs === undefined) return undefined;
+  const lastKept = entries.findLast((entry) => !isNote(entry) && entry.atMs < retriedMs);
+  return { fromMs: lastKept?.atMs ?? firstMs, untilMs: retriedMs };
 }
 
 function isNoteworthy({ name, status, failureCount, lostCount = 0 }: StepSummary): boolean {
@@ -105,21 +141,29 @@ function isNoteworthy({ name, status, failureCount, lostCount = 0 }: StepSummary
 function phasesOf(
   entries: readonly Entry[],
   steps: readonly StepSummary[],
-  startedAtMs: number,
+  { firstMs, retriedMs = -Infinity }: Beginnings,
 ): Map<string, Phase[]> {
   const phases = new Map(steps.map(({ name }): [string, Phase[]] => [name, []]));
   // Entries of one write have one time, which tells nothing about the start of any of them. So the
   // time of the write before is used.
-  let [earlierMs, lastMs] = [startedAtMs, startedAtMs];
+  let [earlierMs, lastMs] = [firstMs, firstMs];
+  /** The steps that a retry has dropped. Only the first such retry leaves a note, with its time. */
+  const dropped = new Set<string | undefined>();
   for (const entry of entries) {
-    if (entry.atMs > lastMs) [earlierMs, lastMs] = [lastMs, entry.atMs];
-    const stepPhases = phases.get(isEffectNote(entry) ? (entry.target ?? '') : entry.name);
-    if (stepPhases !== undefined) addEntry(stepPhases, entry, Math.min(earlierMs, entry.atMs));
+    const { kind, target, atMs } = entry;
+    if (atMs > lastMs) [earlierMs, lastMs] = [lastMs, atMs];
+    if (kind === 'reached') dropped.add(target);
+    const name = isEffectNote(entry) ? (target ?? '') : entry.name;
+    const stepPhases = phases.get(name);
+    if (stepPhases === undefined) continue;
+    if (atMs > retriedMs) addEntry(stepPhases, entry, Math.max(earlierMs, retriedMs));
+    else addEntry(stepPhases, entry, dropped.has(name) ? undefined : earlierMs);
   }
   return phases;
 }
 
-function addEntry(phases: Phase[], entry: Entry, earlierMs: number): void {
+/** @param earlierMs the earliest start of a first attempt; undefined if nothing is known of it */
+function addEntry(phases: Phase[], entry: Entry, earlierMs: number | undefined): void {
   const { kind, state, atMs, error } = entry;
   if (kind === 'unused') return;
   const open = phases.at(-1)?.untilMs === undefined ? phases.pop() : undefined;
@@ -131,10 +175,16 @@ function addEntry(phases: Phase[], entry: Entry, earlierMs: number): void {
   const start =
     open?.outcome === 'open'
       ? { fromMs: open.fromMs }
-      : { fromMs: open === undefined ? earlierMs : atMs, isStartUnknown: true };
+      : estimatedStart(atMs, open === undefined ? earlierMs : atMs);
   const outcome = kind === 'lost' ? 'lost' : state === 'done' ? 'done' : 'failed';
   phases.push({ ...start, outcome, untilMs: atMs, error });
   if (state === 'waiting') phases.push({ outcome: 'pause', fromMs: atMs });
+}
+
+function estimatedStart(untilMs: number, earlierMs: number | undefined): Omit<Phase, 'outcome'> {
+  return earlierMs === undefined
+    ? { fromMs: untilMs, isStartUnknown: true, isLengthUnknown: true }
+    : { fromMs: Math.min(earlierMs, untilMs), isStartUnknown: true };
 }
 
 /** A first attempt that is under way has no entry yet. */
