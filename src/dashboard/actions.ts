@@ -121,17 +121,11 @@ export function split(partitionId: number): Action {
   };
 }
 
-export function addNode({ nodes }: ClusterOverview): Action {
-  const join = nodes
-    .flatMap(({ endpoint, report }) => (report && endpoint) ?? [])
-    .slice(0, 3)
-    .join();
+export function addNode(cluster: ClusterOverview): Action {
   return {
     title: 'Add a node',
     buttonLabel: 'Add the node',
-    introduction:
-      'Start it with the security options of the others. It joins without a role, and appears below. ' +
-      `\`kommander serve --node-id ID --data DIR --listen HOST:PORT --join ${join} --join-as none\``,
+    introduction: startInstructions(cluster),
     choice: {
       label: 'Node without a vote',
       emptyText: 'Waiting for a node to join…',
@@ -164,6 +158,24 @@ export function addNode({ nodes }: ClusterOverview): Action {
       };
     },
   };
+}
+
+/** Without a module, `kommander serve` runs the key-value store, and could not serve a service. */
+function startInstructions({ nodes, partitions, services = [] }: ClusterOverview): string {
+  const join = nodes
+    .flatMap(({ endpoint, report }) => (report && endpoint) ?? [])
+    .slice(0, 3)
+    .join();
+  const names = [...new Set(partitions.flatMap(({ machine }) => machine ?? []))].sort();
+  const hasUnnamed = partitions.some(({ partitionId, machine }) => partitionId > 0 && !machine);
+  const needsModule = services.length > 0 || !hasUnnamed;
+  const exported = names.length > 0 ? ` (${names.join(', ')})` : '';
+  return [
+    'Start it with the code and the security options of the others. It joins without a role, and appears below.',
+    ...(needsModule ? [`FILE is the module that exports their services${exported}.`] : []),
+    `\`kommander serve ${needsModule ? 'FILE ' : ''}--node-id ID --data DIR --listen HOST:PORT --join ${join} --join-as none\``,
+    'If the others run in a program of yours, start that program instead, with these addresses in the option “join”, and “joinAs” set to “none”.',
+  ].join(' ');
 }
 
 export function removeNode(cluster: ClusterOverview, nodeId: string): Action {
