@@ -6,7 +6,7 @@ import type { StepsJson } from '../http/operators/json/members.ts';
 import type { BalanceJson, ChangeJson } from '../http/operators/json/partitions.ts';
 import type { ClusterOverview, Explanation } from '../index.ts';
 import { archiveBytesMax, archiveOf } from './backup-archive.ts';
-import { fetchJson, send } from './requests.ts';
+import { fetchJson, Refusal, send } from './requests.ts';
 import type { Tone } from './verdict.ts';
 import { formatBytes, formatIdRanges, formatInteger, pluralize } from './words.ts';
 
@@ -88,6 +88,24 @@ export function moveLeader(partitionId: number): Action {
       };
     },
   };
+}
+
+/**
+ * Why the node refuses to plan a split. Undefined if it does not, or if no answer comes: the
+ * dialog asks again anyway.
+ */
+export async function obstacleToSplit(
+  partitionId: number,
+  signal: AbortSignal,
+): Promise<string | undefined> {
+  try {
+    await fetchJson(`partitions/${partitionId}/split`, { body: { plan: true }, signal });
+    return undefined;
+  } catch (error) {
+    if (!(error instanceof Refusal)) return undefined;
+    const hasReason = error.code === 'PARTITION_REFUSED' || error.code === 'PARTITION_BUSY';
+    return hasReason ? String(error.reason) : error.message;
+  }
 }
 
 export function split(partitionId: number): Action {

@@ -6,6 +6,7 @@ import { html, nothing, type TemplateResult } from 'lit-html';
 import { guard } from 'lit-html/directives/guard.js';
 import { repeat } from 'lit-html/directives/repeat.js';
 import type { ClusterOverview } from '../index.ts';
+import { findKey, keyButtons, machinesOf } from './key-search.ts';
 import { hrefWith, navigateTo, replaceAddress } from './navigation.ts';
 import { heading } from './page-parts.ts';
 import { mapView } from './partition-map.ts';
@@ -80,7 +81,7 @@ export function partitionsView(
         ${views}
       </div>
     </div>
-    ${filter ? machinesOf(cluster).map(keyButton) : nothing}
+    ${filter ? keyButtons(cluster, filter) : nothing}
   </section>`;
 }
 
@@ -126,31 +127,12 @@ function onFilterKey(event: KeyboardEvent): void {
   event.preventDefault();
   if (event.key === 'ArrowDown') list().focus();
   else if (rows[0]) open(rows[0]);
-  else if (state.cluster) findKey(machinesOf(state.cluster)[0]);
+  else if (state.cluster) findKey(state.address.query.filter, machinesOf(state.cluster)[0]);
 }
 
 function open({ partitionId }: Row): void {
   update({ cursorId: partitionId });
   navigateTo(hrefWith({ partition: String(partitionId) }));
-}
-
-/**
- * The names of the state machines, each of which has its own key space. That of the option
- * `stateMachine` has the empty name.
- */
-function machinesOf({ partitions }: ClusterOverview): string[] {
-  const names = partitions.flatMap(({ partitionId, machine = '' }) =>
-    partitionId > 0 ? machine : [],
-  );
-  return [...new Set(names)].sort();
-}
-
-function keyButton(machine: string): TemplateResult {
-  return html`<button class="quiet" @click=${() => findKey(machine)}>Find the partition of the key “${state.address.query.filter}”${machine && ` of ${machine}`}</button>`;
-}
-
-function findKey(machine: string | undefined): void {
-  navigateTo(hrefWith({ key: state.address.query.filter, machine }));
 }
 
 function setFilter(filter: string): void {

@@ -6,6 +6,7 @@ import type { Explanation, Finding, PartitionExplanation } from '../index.ts';
 import { actionButton } from './action-dialog.ts';
 import { moveLeader, split } from './actions.ts';
 import { addressOf, hrefOf } from './address.ts';
+import { searchedKeyView } from './key-search.ts';
 import { linkOf } from './links.ts';
 import { hrefWith, replaceAddress } from './navigation.ts';
 import { icon, nodeName, notice, prose, proseWithData, table } from './parts.ts';
@@ -43,10 +44,13 @@ function linkView(finding: Finding): TemplateResult | undefined {
 }
 
 /** It is open while the address names a partition or a key. */
-export function whyDialog(explanation: Explanation | undefined): TemplateResult {
+export function whyDialog(
+  explanation: Explanation | undefined,
+  splitObstacle: string | undefined,
+): TemplateResult {
   const { partition, key } = state.address.query;
   return html`<dialog class="panel" aria-labelledby="why-title" closedby="any" @cancel=${close}>
-    ${partition || key ? panel(explanation) : nothing}
+    ${partition || key ? panel(explanation, splitObstacle) : nothing}
   </dialog>`;
 }
 
@@ -54,7 +58,10 @@ function close(): void {
   replaceAddress(hrefWith({ partition: undefined, key: undefined, machine: undefined }));
 }
 
-function panel(explanation: Explanation | undefined): TemplateResult {
+function panel(
+  explanation: Explanation | undefined,
+  splitObstacle: string | undefined,
+): TemplateResult {
   const { partition, findings = [] } = explanation ?? {};
   const { key } = state.address.query;
   const problem = state.staleReason ?? state.pageData.error;
@@ -63,12 +70,12 @@ function panel(explanation: Explanation | undefined): TemplateResult {
       <h2 id="why-title">Partition ${partition?.partitionId}</h2>
       <button class="quiet" @click=${close}>Close</button>
     </header>
-    ${partition && key && notice('info', `This partition owns the key “${key}”.`)}
+    ${key && state.cluster && searchedKeyView(state.cluster, partition !== undefined && !state.pageData.isOutdated)}
     ${problem && notice('warning', sentence(`No current answer: ${problem}`))}
     ${problem || explanation ? nothing : html`<p class="muted">Asking the nodes…</p>`}
     ${partition && answersView(partition)}
     ${findingsView(findings)}
-    ${partition && actionsView(partition)}`;
+    ${partition && actionsView(partition, splitObstacle)}`;
 }
 
 function answersView({ partitionId, answers, replicas }: PartitionExplanation): TemplateResult {
@@ -93,10 +100,14 @@ function answersView({ partitionId, answers, replicas }: PartitionExplanation): 
     ${table([['Node', 'Role', 'Term', 'Last entry', 'Committed', 'Applied'], ...rows])}`;
 }
 
-function actionsView({ partitionId, replicas }: PartitionExplanation): TemplateResult | undefined {
+function actionsView(
+  { partitionId, replicas }: PartitionExplanation,
+  splitObstacle: string | undefined,
+): TemplateResult | undefined {
   if (replicas.every(({ role }) => role !== 'leader')) return undefined;
-  return html`<footer>
+  return html`${splitObstacle && html`<div><h3>Why can it not be split now?</h3><p>${prose(sentence(splitObstacle))}</p></div>`}
+  <footer>
     ${actionButton('Move the leader', moveLeader(partitionId))}
-    ${partitionId === 0 ? nothing : actionButton('Split', split(partitionId))}
+    ${partitionId === 0 || splitObstacle ? nothing : actionButton('Split', split(partitionId))}
   </footer>`;
 }

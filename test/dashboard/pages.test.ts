@@ -187,7 +187,7 @@ suite('the pages of the dashboard', { skip: skipWithoutBrowser, timeout: 600_000
     await check('service');
     await follow(page, '1');
     await press(page, 'Find the partition of the key “carts” of carts');
-    await shows(dialog(), 'This partition owns the key “carts”.');
+    await shows(dialog(), 'This partition owns the key “carts” of carts.');
     await visit(['services', 'workflows']);
     await shows(table('Calls'), 'start');
     assert.doesNotMatch(

@@ -3,30 +3,48 @@
 import { html } from 'lit-html';
 import type { ClusterOverview, Explanation } from '../../index.ts';
 import type { Overview } from '../../recipes/watching/overview.ts';
+import { obstacleToSplit } from '../actions.ts';
 import type { Query } from '../address.ts';
 import type { Page } from '../page.ts';
 import { partitionsView } from '../partitions.ts';
 import { fetchJson, Refusal } from '../requests.ts';
+import { canAct, state } from '../state.ts';
 import { whyDialog } from '../why.ts';
 import { pluralize } from '../words.ts';
 
 interface PartitionListData {
-  readonly explanation: Explanation | undefined;
-  readonly failedJobs: string | undefined;
+  readonly explanation?: Explanation;
+  readonly splitObstacle?: string | undefined;
+  readonly failedJobs?: string | undefined;
 }
+
+/** The plan of a split asks every replica, so it is made seldom, and the panel waits only briefly. */
+const splitPlan = { pauseMs: 10_000, waitMsMax: 3_000 } as const;
 
 export function partitionsPage({ partition, key, machine }: Query): Page<PartitionListData> {
   const about = partition ? { partition } : key && { key, ...(machine && { machine }) };
+  let lastPlan:
+    | { readonly atMs: number; readonly obstacle: Promise<string | undefined> }
+    | undefined;
+  function splitObstacleOf({ partition }: Explanation): Promise<string | undefined> | undefined {
+    const isLed = partition?.replicas.some(({ role }) => role === 'leader');
+    if (!partition?.partitionId || !isLed || !canAct()) return undefined;
+    if (lastPlan === undefined || Math.abs(state.nowMs - lastPlan.atMs) >= splitPlan.pauseMs) {
+      const signal = AbortSignal.timeout(splitPlan.waitMsMax);
+      lastPlan = { atMs: state.nowMs, obstacle: obstacleToSplit(partition.partitionId, signal) };
+    }
+    return lastPlan.obstacle;
+  }
   return {
     title: partition ? `Partition ${partition}` : 'Partitions',
-    read: async (signal, cluster) => ({
-      explanation: about
-        ? await fetchJson(`explain?${new URLSearchParams(about)}`, { signal })
-        : undefined,
-      failedJobs: about ? undefined : await failedJobsOf(cluster, signal),
-    }),
+    async read(signal, cluster) {
+      if (!about) return { failedJobs: await failedJobsOf(cluster, signal) };
+      const path = `explain?${new URLSearchParams(about)}`;
+      const explanation = await fetchJson<Explanation>(path, { signal });
+      return { explanation, splitObstacle: await splitObstacleOf(explanation) };
+    },
     view: (answer, cluster) =>
-      html`${partitionsView(cluster, answer?.failedJobs)}${whyDialog(answer?.explanation)}`,
+      html`${partitionsView(cluster, answer?.failedJobs)}${whyDialog(answer?.explanation, answer?.splitObstacle)}`,
   };
 }
 
