@@ -3,6 +3,7 @@
 
 import { html, nothing, type TemplateResult } from 'lit-html';
 import { repeat } from 'lit-html/directives/repeat.js';
+import { cutText } from './long-texts.ts';
 import type { Tone } from './verdict.ts';
 import { formatInteger } from './words.ts';
 
@@ -12,7 +13,7 @@ export interface Column<Item> {
   readonly cell: (item: Item) => unknown;
   /**
    * A `name` heads its row. A `state` needs no title on a phone, `text` takes the remaining width
-   * and is cut after two lines, and `buttons` stand at the end.
+   * and cuts a long string, and `buttons` stand at the end.
    */
   readonly style?: 'name' | 'state' | 'number' | 'text' | 'buttons';
 }
@@ -63,5 +64,6 @@ export function countCell(
 function cellView<Item>({ title, style }: Column<Item>, content: unknown): TemplateResult {
   if (style === 'name') return html`<th scope="row" class="is-name"><div>${content}</div></th>`;
   const classes = `is-${style ?? 'plain'} ${content === undefined ? 'blank' : ''}`;
-  return html`<td class=${classes} data-title=${title}><div>${content}</div></td>`;
+  const shown = style === 'text' && typeof content === 'string' ? cutText(title, content) : content;
+  return html`<td class=${classes} data-title=${title}><div>${shown}</div></td>`;
 }

@@ -5,6 +5,7 @@ import { html, render } from 'lit-html';
 import { actionDialog } from './action-dialog.ts';
 import { addressOf, hrefOf } from './address.ts';
 import { pageView, topBar } from './frame.ts';
+import { textDialog } from './long-texts.ts';
 import { restoreScrollAndFocus, trackScrollPositions } from './navigation.ts';
 import { pageOf } from './pages/routes.ts';
 import { refreshPage, startPolling } from './polling.ts';
@@ -42,6 +43,7 @@ function followAddress(): void {
     pageData: isSamePage && page.read && answer !== undefined ? { answer, isOutdated: true } : {},
     selectedKeys: new Set(),
     task: task ?? undefined,
+    shownText: undefined,
     ...(!isSamePage && { isArriving: true, scrollPx: 0, cursorId: undefined }),
   });
   void refreshPage();
@@ -54,7 +56,7 @@ function draw(): void {
   const isUrgent = address.path.length === 0 || tone === 'critical' || state.staleReason;
   document.title = `${signIn ? 'Sign in' : isUrgent ? headline : page.title} · Kommander`;
   render(
-    html`${topBar()}<main>${signIn ? signInForm() : pageView(page)}</main>${actionDialog()}`,
+    html`${topBar()}<main>${signIn ? signInForm() : pageView(page)}</main>${actionDialog()}${textDialog()}`,
     document.body,
   );
   for (const dialog of document.querySelectorAll('dialog')) {

@@ -1,5 +1,5 @@
-// The pieces that pages are made of: the heading, tabs, search, facts, values, and the pager of a
-// long list.
+// The pieces that pages are made of: the heading, tabs, search, facts, and the pager of a long
+// list.
 
 import { html, nothing, type TemplateResult } from 'lit-html';
 import { navigateTo } from './navigation.ts';
@@ -100,14 +100,4 @@ export function relativeTime(timeMs: number): TemplateResult {
   const aheadMs = timeMs - clusterNowMs();
   const text = aheadMs > 1_000 ? `in ${formatAge(aheadMs)}` : `${formatAge(-aheadMs)} ago`;
   return html`<time title=${dateAndTime(timeMs)}>${text}</time>`;
-}
-
-/** A string as it is, such as an error with its stack. */
-export function textBlock(title: string, text: string | undefined, tone?: Tone): unknown {
-  if (text === undefined) return nothing;
-  return html`<div class="block ${tone ?? ''}" role="group" aria-label=${title}><h3>${title}</h3><pre tabindex="0">${text}</pre></div>`;
-}
-
-export function valueBlock(title: string, value: unknown): unknown {
-  return textBlock(title, JSON.stringify(value, undefined, 2));
 }

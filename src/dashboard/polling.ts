@@ -171,5 +171,7 @@ export function signOut(problem?: string): void {
     pageData: {},
     selectedKeys: new Set(),
     task: undefined,
+    shownText: undefined,
+    copiedText: undefined,
   });
 }

@@ -36,6 +36,16 @@ export interface State extends Contact {
   /** The partition that the keyboard is on. */
   cursorId?: number | undefined;
   task?: Task | undefined;
+  shownText?: ShownText | undefined;
+  /** What the button with the focus has put into the clipboard. */
+  copiedText?: string | undefined;
+}
+
+/** A whole text in its dialog. While it is being read, it has only its title. */
+export interface ShownText {
+  readonly title: string;
+  readonly text?: string;
+  readonly error?: string;
 }
 
 /** An action on its way through its dialog. */

@@ -53,6 +53,19 @@ export function shortSummary(summary: string): string {
   return summary.replace(/: .*/, '');
 }
 
+export interface TextLimits {
+  /** In characters, so that no emoji is cut in half. */
+  readonly lengthMax: number;
+  readonly linesMax: number;
+}
+
+/** The text itself if it is within the limits, and otherwise its beginning with an ellipsis. */
+export function beginningOf(text: string, { lengthMax, linesMax }: TextLimits): string {
+  const characters = Array.from(text.slice(0, 2 * lengthMax)).slice(0, lengthMax);
+  const beginning = characters.join('').split('\n', linesMax).join('\n');
+  return beginning === text ? text : `${beginning}…`;
+}
+
 export function sentence(text: string, nodes?: Nodes): string {
   return capitalized(text.endsWith('.') ? text : `${text}.`, nodes);
 }

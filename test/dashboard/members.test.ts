@@ -38,13 +38,14 @@ suite('a new node of a cluster with services', {
   test('has its steps in their order if a change is resumed', async () => {
     const listen = `127.0.0.1:${(await freePorts(1))[0]}`;
     await site.nodes.open('c', { machines: { notes }, listen, joinAs: 'none' });
-    await site.node.setMembers({ c: 'learner' }, { partitions: [1] });
+    const [, first = 0, second] = site.node.partitionIds();
+    await site.node.setMembers({ c: 'learner' }, { partitions: [first] });
     await site.visit([]);
     await press(site.page, 'Add a node…');
     await press(site.dialog, 'c');
     await shows(site.dialog, 'c votes');
     const cells = await site.dialog.locator('td:not(:last-child)').allTextContents();
-    assert.deepEqual(cells, ['0, 2', 'c copies', '0–2', 'c votes']);
+    assert.deepEqual(cells, [`0, ${second}`, 'c copies', `0, ${first}–${second}`, 'c votes']);
     await picture(site.page, 'resumed-plan');
   });
 });

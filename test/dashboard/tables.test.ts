@@ -51,7 +51,7 @@ let page: Page;
 
 const table = (name: string): Locator => page.getByRole('table', { name, exact: true });
 const column = (at: number): Promise<string[]> =>
-  table('Rows').locator(`td:nth-child(${at})`).allTextContents();
+  table('Rows').locator(`td:nth-child(${at}) > div`).allTextContents();
 
 async function visit(parts: readonly string[], query?: Query): Promise<void> {
   await page.goto(`${cluster.url('a')}/${hrefOf(['services', ...parts], query)}`);

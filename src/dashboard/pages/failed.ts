@@ -13,9 +13,10 @@ import {
 } from '../failed-actions.ts';
 import { itemList } from '../item-list.ts';
 import type { Column } from '../list-table.ts';
+import { cutText, textBlock, valueBlock } from '../long-texts.ts';
 import { hrefWith } from '../navigation.ts';
 import type { Page } from '../page.ts';
-import { heading, loading, pager, relativeTime, valueBlock } from '../page-parts.ts';
+import { heading, loading, pager, relativeTime } from '../page-parts.ts';
 
 interface FailedEvent extends Failed {
   readonly attempt: number;
@@ -60,7 +61,7 @@ export function failedMessagesPage(service: string, query: Query): Page<Listed<F
         cell: ({ input }) =>
           input === undefined
             ? undefined
-            : html`<samp>${JSON.stringify(input).slice(0, 300)}</samp>`,
+            : cutText('Input', JSON.stringify(input), { isCode: true }),
       },
       {
         title: 'Failure',
@@ -147,6 +148,7 @@ function failedPage<Item extends Failed>(
 function collapsible(text: string, values: Readonly<Record<string, unknown>>): TemplateResult {
   return html`<details>
     <summary>${text}</summary>
+    ${textBlock('Error', text)}
     ${Object.entries(values).map(([title, value]) => valueBlock(title, value))}
   </details>`;
 }

@@ -4,6 +4,7 @@ import { html, type TemplateResult } from 'lit-html';
 import type { FoundItem } from '../../recipes/jobs/job-search.ts';
 import { hrefOf } from '../address.ts';
 import { itemButtons } from '../item-list.ts';
+import { textBlock } from '../long-texts.ts';
 import type { Page } from '../page.ts';
 import {
   emptyState,
@@ -12,7 +13,6 @@ import {
   loading,
   relativeTime,
   statusBadge,
-  textBlock,
 } from '../page-parts.ts';
 import { callRecipe, jobKind } from '../recipe-actions.ts';
 import { dateAndTime, formatInteger } from '../words.ts';

@@ -133,8 +133,7 @@ const scheduleColumns: readonly Column<Entry<'schedules'>>[] = [
   {
     title: 'Error',
     style: 'text',
-    cell: ({ last }) =>
-      last?.error ? html`<details><summary>${last.error}</summary></details>` : undefined,
+    cell: ({ last }) => last?.error || undefined,
   },
   { title: '', style: 'buttons', cell: ({ name }) => actionButton('Remove', removeSchedule(name)) },
 ];

@@ -9,6 +9,7 @@ import { countIn, hrefOf, type Query } from '../address.ts';
 import { type Listing, listedItemsMax, listingOf } from '../item-actions.ts';
 import { itemList } from '../item-list.ts';
 import { type Column, countCell } from '../list-table.ts';
+import { cutText } from '../long-texts.ts';
 import { hrefWith } from '../navigation.ts';
 import type { Page } from '../page.ts';
 import {
@@ -36,7 +37,7 @@ interface Jobs {
 }
 
 /** `listedMax` and `offsetMax` repeat the node's limits. */
-const limits = { shownMax: 20, valueLengthMax: 300, listedMax: 1_000, offsetMax: 100_000 } as const;
+const limits = { shownMax: 20, listedMax: 1_000, offsetMax: 100_000 } as const;
 
 export function queuePage(name: string, query: Query): Page<Jobs | 'absent'> {
   const breadcrumbs = [['Queues', hrefOf(['queues'])]] as const;
@@ -158,9 +159,9 @@ function columnsOf(name: string): Column<FoundItem>[] {
     {
       title: 'Value',
       style: 'text',
-      cell: ({ item }) => html`<samp>${item.json.slice(0, limits.valueLengthMax)}</samp>`,
+      cell: ({ item }) => cutText('Value', item.json, { isCode: true }),
     },
-    { title: 'Error', style: 'text', cell: ({ error }) => error?.split('\n')[0] },
+    { title: 'Error', style: 'text', cell: ({ error }) => error },
     { title: 'Worker', cell: ({ owner }) => owner },
     { title: 'Attempts', style: 'number', cell: ({ item }) => countCell(item.attempt) },
     { title: 'Due', cell: ({ dueMs }) => dueMs && relativeTime(dueMs) },

@@ -8,16 +8,9 @@ import { actionButton } from '../action-dialog.ts';
 import { countIn, hrefOf, type Query } from '../address.ts';
 import { itemButtons } from '../item-list.ts';
 import { type Column, listTable } from '../list-table.ts';
+import { textBlock, valueBlock } from '../long-texts.ts';
 import type { Page } from '../page.ts';
-import {
-  emptyState,
-  factList,
-  heading,
-  loading,
-  relativeTime,
-  textBlock,
-  valueBlock,
-} from '../page-parts.ts';
+import { emptyState, factList, heading, loading, relativeTime } from '../page-parts.ts';
 import { notice } from '../parts.ts';
 import { forceRetry, hasEnded, runHref, runKind } from '../run-actions.ts';
 import { askTimeline, type ShownRun } from '../run-timeline.ts';

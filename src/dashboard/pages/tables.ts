@@ -3,31 +3,31 @@
 
 import { html, nothing, type TemplateResult } from 'lit-html';
 import { repeat } from 'lit-html/directives/repeat.js';
-import type { SqlCell, TableDescription } from '../../http/operators/services/sql.ts';
+import type { TableDescription } from '../../http/operators/services/sql.ts';
 import type { ClusterOverview } from '../../index.ts';
 import { countIn, hrefOf, type Query } from '../address.ts';
 import { type Column, listTable } from '../list-table.ts';
+import { textBlock } from '../long-texts.ts';
 import { hrefWith, navigateTo } from '../navigation.ts';
 import type { Page } from '../page.ts';
-import { emptyState, heading, loading, pager, tabs, textBlock } from '../page-parts.ts';
+import { emptyState, heading, loading, pager, tabs } from '../page-parts.ts';
 import { notice, prose } from '../parts.ts';
-import { fetchJsonWithNulls, Refusal, send } from '../requests.ts';
-import { type PageRequest, rowLimits, selectOf, shownCell } from '../table-rows.ts';
+import { fetchJsonWithNulls, Refusal } from '../requests.ts';
+import { type PageRequest, rowLimits, selectOf } from '../table-rows.ts';
 import { formatInteger } from '../words.ts';
+import { gridView, type Row, type RowSource, readRows } from './table-grid.ts';
 
 /**
  * The page polls slowly: a node runs only two SQL statements at a time, and operators need them.
  */
 const pauseMs = 10_000;
-const timeoutMs = 4_000;
 
 /** The tables, or a string with the node's reason why there are none. */
 type Tables = readonly TableDescription[] | string;
 
-interface Rows extends PageRequest {
-  readonly partition: number | undefined;
+interface Rows extends PageRequest, RowSource {
   /** A string says why they could not be read. */
-  readonly rows: readonly (readonly SqlCell[])[] | string;
+  readonly rows: readonly Row[] | string;
 }
 
 export function tablesPage(service: string): Page<Tables> {
@@ -60,8 +60,10 @@ export function tablePage(
       if (table === undefined) return {};
       const wanted = { from: countIn(query.from), isReversed: query.order === 'reversed' };
       const partition = countIn(query.partition) || partitionsOf(cluster, service)[0];
-      const rows = await rowsOf({ service, partition, sql: selectOf(table, wanted) }, signal);
-      return { table, page: { ...wanted, partition, rows } };
+      const rows = await readRows({ service, partition }, selectOf(table, wanted), signal).catch(
+        reasonIn,
+      );
+      return { table, page: { ...wanted, service, partition, rows } };
     },
     view(answer, cluster) {
       const { table, page } = answer ?? {};
@@ -95,15 +97,6 @@ async function tablesOf(service: string, signal: AbortSignal): Promise<Tables> {
     ({ tables }) => tables,
     reasonIn,
   );
-}
-
-/** One partition is read at a time, so that a page costs the same however many there are. */
-async function rowsOf(statement: object, signal: AbortSignal): Promise<Rows['rows']> {
-  const body = { ...statement, eachPartition: false, timeoutMs };
-  return await send('sql', { body, signal }).then(async (response) => {
-    const [, ...lines] = (await response.text()).trimEnd().split('\n');
-    return lines.map((line) => JSON.parse(line) as SqlCell[]);
-  }, reasonIn);
 }
 
 /** The message of a permanent error, which a retry would not fix. @throws any other error */
@@ -159,7 +152,7 @@ function rowsView(table: TableDescription, page: Rows, partitions: number[]): Te
       : html`<p class="card none">There are no ${from > 0 ? 'further ' : ''}rows${place}.</p>`;
   // Each page gets a new element, which is scrolled to its top.
   const grid = repeat([[page.partition, isReversed, from].join()], String, () =>
-    gridView(table, shown),
+    gridView(table, page, shown),
   );
   return html`<section>
     <header class="wrapping">
@@ -184,17 +177,6 @@ function partitionChoice(partitions: readonly number[], { partition }: Rows): Te
   return html`<select aria-label="Partition" @change=${choose}>
     ${all.map((id) => html`<option value=${id} .selected=${id === partition}>Partition ${id}</option>`)}
   </select>`;
-}
-
-function gridView(table: TableDescription, rows: readonly (readonly SqlCell[])[]): TemplateResult {
-  const cellView = (cell: SqlCell): TemplateResult => {
-    const { className, text } = shownCell(cell);
-    return html`<td class=${className}><div dir="auto">${text}</div></td>`;
-  };
-  return html`<div class="card records" tabindex="0" role="group" aria-label="Rows"><table aria-label="Rows">
-    <thead><tr>${table.columns.map(({ name }) => html`<th scope="col">${name}</th>`)}</tr></thead>
-    <tbody>${rows.map((row) => html`<tr>${row.map(cellView)}</tr>`)}</tbody>
-  </table></div>`;
 }
 
 function columnsView(service: string, { columns: items }: TableDescription): unknown {

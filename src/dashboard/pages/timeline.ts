@@ -5,8 +5,9 @@
 import { html, nothing, type TemplateResult } from 'lit-html';
 import { repeat } from 'lit-html/directives/repeat.js';
 import type { Phase, Timeline, TimelineStep } from '../../workflows/service/timeline.ts';
+import { valueBlock } from '../long-texts.ts';
 import { hrefWith, replaceAddress } from '../navigation.ts';
-import { pager, relativeTime, tabs, valueBlock } from '../page-parts.ts';
+import { pager, relativeTime, tabs } from '../page-parts.ts';
 import { icon } from '../parts.ts';
 import { hasEnded, runHref } from '../run-actions.ts';
 import { clusterNowMs, state } from '../state.ts';
