@@ -4,6 +4,7 @@
 import { html, render } from 'lit-html';
 import { actionDialog } from './action-dialog.ts';
 import { addressOf, hrefOf } from './address.ts';
+import { keepFocus, trackFocus } from './focus.ts';
 import { pageView, topBar } from './frame.ts';
 import { textDialog } from './long-texts.ts';
 import { restoreScrollAndFocus, trackScrollPositions } from './navigation.ts';
@@ -27,6 +28,7 @@ addEventListener('resize', draw);
 addEventListener('hashchange', followAddress);
 applyTheme();
 trackScrollPositions();
+trackFocus();
 followAddress();
 startPolling();
 
@@ -65,6 +67,7 @@ function draw(): void {
     if (!isWanted) dialog.close();
   }
   if (signIn) document.getElementById('token')?.focus();
+  else if (!state.isArriving) keepFocus();
   const isWaiting = page.read && mayShow(page) && (pageData.answer ?? pageData.error) === undefined;
   // `isArriving` is set from a navigation until the new page is first drawn with its data.
   if (!state.isArriving || !cluster || isWaiting) return;

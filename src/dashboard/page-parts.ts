@@ -71,8 +71,8 @@ export function searchForm(label: string, hrefFor: (text: string) => string, tex
 }
 
 /**
- * The links to the other pages of a list. A link without an address is disabled, and if no link has
- * an address, there is no pager.
+ * The links to the other pages of a list. A link without an address is disabled, but can keep the
+ * focus. If no link has an address, there is no pager.
  */
 export function pager(text: string, links: Readonly<Record<string, string | false>>): unknown {
   const linkEntries = Object.entries(links);
@@ -82,7 +82,7 @@ export function pager(text: string, links: Readonly<Record<string, string | fals
     (currentTarget as Element).closest('section')?.scrollIntoView();
   const views = linkEntries.map(
     ([label, href]) =>
-      html`<a class="button" href=${href || nothing} @click=${href ? rewind : nothing}>${label}</a>`,
+      html`<a class="button" tabindex=${href ? nothing : -1} href=${href || nothing} @click=${href ? rewind : nothing}>${label}</a>`,
   );
   return html`<nav class="pager" aria-label="Pages of the list"><small class="spacer">${text}</small>${views}</nav>`;
 }
