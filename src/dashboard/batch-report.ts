@@ -51,7 +51,7 @@ export function outcomeOf<Item>(result: BatchResult<Item>, subject: Subject<Item
   const hasRest = triedCount(result) < (subject.count ?? Infinity);
   const stop = stopReason !== undefined && [
     !isCauseListed && sentence(stopReason, state.cluster?.nodes),
-    hasRest && triedCount(result) > 0 && 'No others were tried.',
+    hasRest && triedCount(result) > 0 && 'The rest were not tried.',
   ];
   return {
     tone: parts.length === 0 && stopReason === undefined ? 'good' : 'warning',

@@ -21,7 +21,7 @@ export function trackFocus(): void {
   addEventListener('pointerdown', () => trails.delete(topLayer()));
 }
 
-/** Gives a lost focus back to its element, or else to the nearest control. Call it after drawing. */
+/** Gives a lost focus back to its element, or else to the nearest control. */
 export function keepFocus(): void {
   if (!document.hasFocus()) return;
   const layer = topLayer();

@@ -38,8 +38,9 @@ export interface Verb<Item> {
 
 /** All items of a list, also those beyond its page. */
 export interface AllItems<Item> {
-  /** Such as `failed runs of checkout`. */
-  readonly text: string;
+  /** Such as `failed`, and `checkout` for the failed runs of that workflow. */
+  readonly status: string;
+  readonly owner?: string | undefined;
   /** Undefined if only some are known. */
   readonly count: number | undefined;
   /** Called once, when the dialog of an action opens. */
@@ -76,8 +77,12 @@ export function actionOn<Item>(kind: Kind<Item>, verb: Verb<Item>, items: readon
 }
 
 export function actionOnAll<Item>(kind: Kind<Item>, verb: Verb<Item>, all: AllItems<Item>): Action {
-  const titleFor = (count?: number): string =>
-    `${verb.name} all ${count === undefined ? '' : `${formatInteger(count)} `}${all.text}`;
+  function titleFor(count?: number): string {
+    const noun = `${all.status} ${kind.noun}`;
+    const items = count === undefined ? `${noun}s` : pluralize(count, noun);
+    const owner = all.owner === undefined ? '' : ` of ${all.owner}`;
+    return `${verb.name} ${count === 0 || count === 1 ? '' : 'all '}${items}${owner}`;
+  }
   return {
     title: titleFor(),
     buttonLabel: `${verb.name} all`,

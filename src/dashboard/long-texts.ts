@@ -8,7 +8,7 @@ import { type ShownText, state, update } from './state.ts';
 import type { Tone } from './verdict.ts';
 import { beginningOf, sentence, type TextLimits } from './words.ts';
 
-const inLists: TextLimits = { lengthMax: 100, linesMax: 1 };
+export const inLists: TextLimits = { lengthMax: 100, linesMax: 1 };
 /** A block has room for this much without scrolling, also on a phone. */
 const inBlocks: TextLimits = { lengthMax: 200, linesMax: 10 };
 
@@ -82,6 +82,7 @@ function copyButton(text: string, className: string): TemplateResult {
       // A page without HTTPS has no `navigator.clipboard`. If the older way fails too, the text is
       // at least selected.
       if (shown) getSelection()?.selectAllChildren(shown);
+      // oxlint-disable-next-line typescript/no-deprecated -- nothing replaces it without HTTPS
       if (document.execCommand('copy')) update({ copiedText: text });
     }
   }

@@ -28,8 +28,8 @@ const source = defineMachine({
   name: 'source',
   initial: () => ({}),
   commands: {
-    send(_, text: string, { send }) {
-      send(closed.commands.take, text);
+    send(_, text: string, context) {
+      context.send(closed.commands.take, text);
     },
     emit: command({ key: (key: string) => key }, (_, key, { emit }) => emit('made', key)),
   },
@@ -59,9 +59,14 @@ suite('a final action on a list', { skip: skipWithoutBrowser, timeout: 600_000 }
     await queue.retryFailed(Number(first?.id));
     await (await queue.take()).fail('again');
     await shows(site.dialog, 'Remove all 3 failed jobs');
+    await picture(site.page, 'counted');
     await site.confirm('Remove all', 'remove');
     await shows(site.dialog, /jobs were removed/);
-    assert.deepEqual((await queue.failed()).map(({ value }) => value).sort(), ['a', 'd', 'e']);
+    assert.deepEqual((await queue.failed()).map(({ value }) => String(value)).sort(), [
+      'a',
+      'd',
+      'e',
+    ]);
     await shows(site.dialog, '2 jobs were removed.');
     await picture(site.page, 'spared');
   });
@@ -184,7 +189,7 @@ suite('a final action on a list', { skip: skipWithoutBrowser, timeout: 600_000 }
     await site.confirm('Remove all', 'remove');
     await press(site.dialog, 'Close');
     assert.deepEqual(
-      (await failed()).map(({ event }) => event.key),
+      (await failed()).map(({ event }) => event?.key),
       ['new'],
     );
   });

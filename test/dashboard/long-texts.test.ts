@@ -25,7 +25,7 @@ const alarms = defineMachine({
     set(_, text: string, { setTimer }) {
       setTimer('a', { afterMs: 0 }, 'ring', text);
     },
-    ring: (_, _text: string) => assert.fail('no'),
+    ring: (_state, _text: string) => assert.fail('no'),
   },
 });
 const machines = { alarms, data, workflows: workflowMachine, recipes: recipeMachine };

@@ -82,7 +82,7 @@ suite('the outcome of an action', { skip: skipWithoutBrowser, timeout: 600_000 }
       await press(site.page, `${verb} 1…`);
       await site.confirm(`${verb} the job`);
       await shows(site.dialog, /1 job may have been/);
-      const status = await site.dialog.getByRole('status').innerText();
+      const status = String(await site.dialog.getByRole('status').textContent());
       assert.equal(status.trim(), 'The outcome is unknown. The connection failed.');
       await picture(site.page, 'lost-answer');
     });
@@ -104,8 +104,8 @@ suite('the outcome of an action', { skip: skipWithoutBrowser, timeout: 600_000 }
     await onCall('queue.retry', (route) => route.fulfill({ status: 503, json: refusal }));
     await press(page, 'Retry all…');
     await site.confirm('Retry all');
-    await shows(site.dialog, 'No others were tried.');
-    const text = await site.dialog.innerText();
+    await shows(site.dialog, 'The rest were not tried.');
+    const text = String(await site.dialog.textContent());
     assert.equal(text.match(/no leader is known/gi)?.length, 1);
     assert.doesNotMatch(text, /`/);
     await picture(page, 'refusal');

@@ -1,6 +1,6 @@
 // The pages of what has failed in a service: its messages, and the events of one consumer.
 
-import { html, type TemplateResult } from 'lit-html';
+import { html, nothing, type TemplateResult } from 'lit-html';
 import type { FailedMessage } from '../../index.ts';
 import { countIn, hrefOf, type Query } from '../address.ts';
 import {
@@ -13,10 +13,11 @@ import {
 } from '../failed-actions.ts';
 import { itemList } from '../item-list.ts';
 import type { Column } from '../list-table.ts';
-import { cutText, textBlock, valueBlock } from '../long-texts.ts';
+import { cutText, inLists, textBlock, valueBlock } from '../long-texts.ts';
 import { hrefWith } from '../navigation.ts';
 import type { Page } from '../page.ts';
 import { heading, loading, pager, relativeTime } from '../page-parts.ts';
+import { beginningOf } from '../words.ts';
 
 interface FailedEvent extends Failed {
   readonly attempt: number;
@@ -132,7 +133,7 @@ function failedPage<Item extends Failed>(
       const { from, items, hasMore } = listed;
       const count = serviceInfo?.consumers.find(({ name }) => name === consumer)?.failedCount;
       const list = (signal: AbortSignal) => allFailures(source, signal);
-      const all = { text: `failed ${noun}s`, count, list };
+      const all = { status: 'failed', count, list };
       const pageHref = (to: number): string => hrefWith({ from: to > 0 ? String(to) : '' });
       const footer = pager('The oldest come first, and up to 1,000 are listed.', {
         First: from > 0 && pageHref(0),
@@ -146,9 +147,10 @@ function failedPage<Item extends Failed>(
 }
 
 function collapsible(text: string, values: Readonly<Record<string, unknown>>): TemplateResult {
+  const beginning = beginningOf(text, inLists);
   return html`<details>
-    <summary>${text}</summary>
-    ${textBlock('Error', text)}
+    <summary>${beginning}</summary>
+    ${beginning === text ? nothing : textBlock('Error', text)}
     ${Object.entries(values).map(([title, value]) => valueBlock(title, value))}
   </details>`;
 }

@@ -18,7 +18,7 @@ interface PartitionListData {
   readonly failedJobs?: string | undefined;
 }
 
-/** The plan of a split asks every replica, so it is made seldom, and the panel waits only briefly. */
+/** The plan of a split asks every replica, so it is made seldom, and awaited only briefly. */
 const splitPlan = { pauseMs: 10_000, waitMsMax: 3_000 } as const;
 
 export function partitionsPage({ partition, key, machine }: Query): Page<PartitionListData> {

@@ -87,7 +87,8 @@ async function statusOf(name: string, signal: AbortSignal): Promise<QueueStatus 
 }
 
 function emptyQueue(name: string): QueueStatus {
-  return { name, ready: 0, taken: 0, delayed: 0, failed: 0, isPaused: false, isStalled: false };
+  const counts = { ready: 0, taken: 0, delayed: 0, failed: 0 };
+  return { name, ...counts, readySinceMs: undefined, isPaused: false, isStalled: false };
 }
 
 function jobsView({ queue, shown, offset, jobs: items }: Jobs): TemplateResult {
@@ -113,7 +114,7 @@ function jobsView({ queue, shown, offset, jobs: items }: Jobs): TemplateResult {
       kind: jobKind(name),
       columns: columnsOf(name),
       items,
-      all: isStable ? { text: `${shown} jobs of “${name}”`, count, list } : undefined,
+      all: isStable ? { status: shown, owner: `“${name}”`, count, list } : undefined,
       emptyText: `No ${offset > 0 ? 'further ' : ''}job is ${shown}.`,
       footer: pager(
         items.length > 0

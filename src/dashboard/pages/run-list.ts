@@ -189,7 +189,8 @@ function runsView(filter: RunFilter, answer: RunListData): TemplateResult {
     },
   ];
   const all = status && {
-    text: `${status} runs${workflow === undefined ? '' : ` of ${workflow}`}`,
+    status,
+    owner: workflow,
     count: countOf(answer, [status]),
     list: (signal: AbortSignal) => allRuns(filter, signal),
   };

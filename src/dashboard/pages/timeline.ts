@@ -111,7 +111,7 @@ function rowsOf(run: Timeline): (TimelineStep | Phase)[] {
 function retryWaitView(wait: Phase, drawing: Drawing): TemplateResult {
   return html`<li><div class="step">
     <div class="label">
-      ${icon('unknown')}<div>Wait for the retry <small>with the attempts that it has replaced</small></div>
+      ${icon('unknown')}<div>Wait for the retry <small>and earlier attempts</small></div>
     </div>
     <div class="track"><i class="phase pause" .style=${positionStyle(drawing, wait)}></i></div>
     <span class="number">${lengthOf([wait], drawing)}</span>
