@@ -118,6 +118,23 @@ suite('the outcome of an action', { skip: skipWithoutBrowser, timeout: 600_000 }
     await shows(site.dialog.locator('li code'), 'kommander runs retry');
   });
 
+  test('the error of a run and of its attempt name a cause once', async () => {
+    const { page } = site;
+    const cause = Object.assign(new Error('the socket has hung up'), { code: 'ECONNRESET' });
+    const caused = defineWorkflow('caused', (flow) =>
+      flow.step('pay', () => Promise.reject(new Error('no answer', { cause })), { attempts: 1 }),
+    );
+    await using flows = openWorkflows(site.node);
+    flows.work([caused], { onError() {} });
+    await assert.rejects(flows.run(caused, undefined, { id: 'a' }));
+    await site.visit(['workflows', 'caused', 'a'], { step: 'pay' });
+    for (const place of [page.getByRole('group', { name: 'Error' }), page.getByLabel('Attempts')]) {
+      await shows(place, 'ECONNRESET');
+      assert.equal(String(await place.textContent()).match(/hung up/g)?.length, 1);
+    }
+    await picture(page, 'cause');
+  });
+
   test('the verdict and the evidence of a finding show a command as code', async () => {
     const { page } = site;
     const texts = { summary: 'it is so', evidence: [refusal.message], nextStep: 'A ` stays.' };

@@ -17,7 +17,7 @@ import { askTimeline, type ShownRun } from '../run-timeline.ts';
 import { clusterNowMs } from '../state.ts';
 import { dateAndTime, formatDuration, formatInteger } from '../words.ts';
 import { runCondition } from './run-list.ts';
-import { problemLines, timelineView } from './timeline.ts';
+import { problemText, timelineView } from './timeline.ts';
 
 const reasons: Readonly<Record<RemainingEffect['reason'], string>> = {
   'no-undo': 'It has taken effect, and has no undo.',
@@ -75,7 +75,6 @@ function buttonsOf(run: Timeline): unknown {
 function runView(run: ShownRun): TemplateResult {
   const { startedAtMs, sinceMs, parent, error, problem, obstacle, unreadSignals } = run;
   const isOver = hasEnded(run);
-  const lines = [error, ...(problem ? problemLines(problem) : [])].filter(Boolean);
   return html`${factList({
     Started: html`${relativeTime(startedAtMs)} <small>${dateAndTime(startedAtMs)}</small>`,
     Ended: isOver ? relativeTime(sinceMs) : undefined,
@@ -84,7 +83,7 @@ function runView(run: ShownRun): TemplateResult {
     Parent:
       parent && html`<a href=${runHref(parent)}>${parent.id}</a> <small>${parent.workflow}</small>`,
   })}
-    ${textBlock('Error', lines.join('\n') || undefined, 'warning')}
+    ${textBlock('Error', problemText(error ?? '', problem) || undefined, 'warning')}
     ${obstacle && notice('info', `A retry is unsafe: ${obstacle}.`)}
     ${run.isFromEarlierRelease && notice('info', 'A node of an earlier release has answered. Until it is upgraded, this page lacks the single attempts, the parent, and what remains of the run.')}
     ${run.remaining.length > 0 ? remainingView(run) : nothing}

@@ -189,7 +189,7 @@ function detailsView(step: TimelineStep, drawing: Drawing): TemplateResult {
       (phase) => html`<li>
         <time title=${dateAndTime(phase.untilMs ?? phase.fromMs)}>${timeOfDay(phase.untilMs ?? phase.fromMs)}</time>
         <b>${outcomes[phase.outcome]}</b> <small>${lengthOf([phase], drawing)}</small>
-        ${phase.error && html`<pre>${[`${phase.error.name}: ${phase.error.message}`, ...problemLines(phase.error)].join('\n')}</pre>`}
+        ${phase.error && html`<pre>${problemText(`${phase.error.name}: ${phase.error.message}`, phase.error)}</pre>`}
       </li>`,
     );
   const hiddenCount = step.failureCount - phases.filter((it) => it.error).length;
@@ -202,12 +202,20 @@ function detailsView(step: TimelineStep, drawing: Drawing): TemplateResult {
   </div>`;
 }
 
-/** What a run keeps of an error besides its message. It keeps no stack. */
-export function problemLines(problem: NonNullable<Phase['error']>): string[] {
-  const { code, refusal, fields, causes = [] } = problem;
+/**
+ * An error, and what a run keeps of it besides its message. It keeps no stack.
+ * @param headline mostly has the messages of the causes, which are then not repeated
+ */
+export function problemText(headline: string, problem: Phase['error']): string {
+  const { code, refusal, fields, causes = [] } = problem ?? {};
   const properties = Object.entries({ code, refusal, ...fields });
+  const causeLines = causes.map(({ name, message, code }) => {
+    const cause = headline.includes(message) ? name : `${name}: ${message}`;
+    return `  cause: ${cause}${code ? ` (${code})` : ''}`;
+  });
   return [
+    ...(headline ? [headline] : []),
     ...properties.flatMap(([name, value]) => (value === undefined ? [] : `  ${name}: ${value}`)),
-    ...causes.map((it) => `  caused by ${it.name}: ${it.message}${it.code ? ` (${it.code})` : ''}`),
-  ];
+    ...causeLines,
+  ].join('\n');
 }
