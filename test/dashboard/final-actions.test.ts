@@ -18,7 +18,7 @@ const closed = defineMachine({
   name: 'closed',
   initial: () => ({}),
   commands: {
-    take(_, _input: string, { refuse }) {
+    take: (_, _input: string, { refuse }) => {
       refusedCount += 1;
       return refuse('CLOSED');
     },
