@@ -63,7 +63,7 @@ suite('a final action on a list', { skip: skipWithoutBrowser, timeout: 600_000 }
     await site.confirm('Remove all', 'remove');
     await shows(site.dialog, /jobs were removed/);
     assert.deepEqual((await queue.failed()).map(({ value }) => String(value)).sort(), [
-      'a',
+      first?.value,
       'd',
       'e',
     ]);
