@@ -102,10 +102,9 @@ export class Changes {
     const isFilled = this.#filledColumns
       .filter(isOfTable)
       .some(({ columns }) => columns?.some((each) => names.has(each)) ?? true);
-    const side = { table, columns: [name] };
-    const isWritten =
-      this.#hasWrite &&
-      this.#changesOf(table).some((each) => each.isInsertedInto || this.#updates(each, side));
+    const setsColumn = ({ isInsertedInto, updatedColumns }: Change): boolean =>
+      isInsertedInto || [...names, ...rowidNames].some((each) => updatedColumns.has(each));
+    const isWritten = this.#hasWrite && this.#changesOf(table).some(setsColumn);
     if (isFilled || isWritten) return undefined;
     const tables = new Set([normalizedName(table), ...[...this.#aliases].flat()]);
     return [...tables]

@@ -104,6 +104,12 @@ const harmless: Change[] = [
 ];
 const keepingKeys: Change[] = [
   ...harmless,
+  {
+    schema: `${accounts}; CREATE TABLE other (id TEXT)`,
+    keys: { accounts: 'id', other: 'id' },
+    migrate: `CREATE TABLE other (email TEXT); ALTER TABLE other RENAME email TO id;
+      UPDATE accounts SET email = ''`,
+  },
   { ...renaming, migrate: `${renaming.migrate}; UPDATE emails SET email = '' WHERE rowid = 1` },
 ];
 
