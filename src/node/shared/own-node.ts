@@ -2,6 +2,7 @@
 // the node, but the public type `KommanderNode` leaves them out.
 
 import { must } from '../../base/assert.ts';
+import type { PartitionId } from '../../ports/wal.ts';
 import type { KommanderNode, OwnNode } from './api/node.ts';
 import type { Life } from './life.ts';
 
@@ -10,9 +11,12 @@ export function isCutOff(node: KommanderNode): boolean {
   return (node as OwnNode)._lacksQuorum?.() === true;
 }
 
-/** As `isCutOff`, but nodes that have shut down gracefully count as lost at once. */
-export function isLeftAlone(node: KommanderNode): boolean {
-  return (node as OwnNode)._lacksQuorum?.(undefined, true) === true;
+/**
+ * As `isCutOff`, but nodes that have shut down gracefully count as lost at once.
+ * @param partitionId only this partition counts
+ */
+export function isLeftAlone(node: KommanderNode, partitionId?: PartitionId): boolean {
+  return (node as OwnNode)._lacksQuorum?.(partitionId, true) === true;
 }
 
 /** The list of what is attached to the node and closes with it. */

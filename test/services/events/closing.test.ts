@@ -82,9 +82,37 @@ test('when all nodes close together, the write of a handler fails at once (slow)
   assert.deepEqual([code, ms < 300], ['NODE_CLOSED', true], `${ms} ms`);
 });
 
-test('when all nodes close together, a handler that hangs is waited for only briefly (slow)', async () => {
+test('when all nodes close together, a handler that hangs is waited for as long as usual (slow)', async () => {
   const ms = await closeAllMs(() => new Promise(() => {}));
-  assert.ok(ms >= handOverLimits.aloneMs && ms < handOverLimits.aloneMs + 200, `${ms} ms`);
+  assert.ok(ms >= handOverMsMax && ms < handOverMsMax + 200, `${ms} ms`);
+});
+
+test('nodes that close together do not hand their partitions to each other (slow)', async () => {
+  const settings = { replicationFactor: 3, electionTicks: 100 };
+  await using cluster = await outbox({ nodes: 5, partitions: 4, settings });
+  const consumers = ['a', 'b', 'c'].map((nodeId) =>
+    cluster.consume(() => sleep(cluster.time, 200), { nodeId, consumer: nodeId, leaseMs }),
+  );
+  await cluster.run(1_000);
+  await cluster.send('say', [...'abcdefgh']);
+  await cluster.until(() => consumers.every(({ seen }) => seen.length > 0), 'the first events');
+  const beganMs = cluster.time.monotonicMs();
+  await cluster.drive(Promise.all(cluster.nodeIds.map((id) => cluster.node(id).close())));
+  const ms = cluster.time.monotonicMs() - beganMs;
+  assert.ok(ms < 1_000, `${ms} ms`);
+});
+
+test('a consumer does not wait for a partition whose other voters have stopped (slow)', async () => {
+  await using cluster = await outbox({ nodes: 5 });
+  await cluster.drive(cluster.node('a').setMembers({ d: 'none', e: 'none' }, { partitions: [1] }));
+  const handling = Promise.withResolvers<void>();
+  const { seen } = cluster.consume(() => handling.promise, { nodeId: 'b', leaseMs });
+  await cluster.send('say', ['a1']);
+  await cluster.until(() => seen.length > 0, 'the first event');
+  for (const nodeId of ['a', 'c']) await cluster.close(nodeId);
+  handling.resolve();
+  const ms = await closingMs(cluster);
+  assert.ok(ms < 500, `${ms} ms`);
 });
 
 test('a handler that closes its node does not wait for itself (slow)', async () => {

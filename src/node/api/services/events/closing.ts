@@ -21,8 +21,6 @@ export const handOverLimits = {
    * the node, or from an iterator that was abandoned, so those wait in vain.
    */
   loopMs: 2_000,
-  /** For both, if a majority shuts down too, so that their progress cannot be stored. */
-  aloneMs: 2_000,
 } as const;
 
 /** One call of `consume`, or of `subscribe` with the option `consumer`. */
@@ -94,7 +92,7 @@ function newRuns({ node, timing: { clock } }: Owner): Runs {
   const all: Runs['all'] = new Map();
   const closed = Promise.withResolvers<void>();
   const hasStopped = (): boolean => node.status({ limit: 0 }).state !== 'running';
-  let lastWait: Promise<unknown> | undefined;
+  let ended: Promise<unknown> | undefined;
   return {
     all,
     closed: closed.promise,
@@ -103,15 +101,14 @@ function newRuns({ node, timing: { clock } }: Owner): Runs {
       const waits = [...all].flatMap(([run, wait]) => (run === caller ? [] : wait));
       for (const run of all.keys()) run.abort();
       if (isCutOff(node) || hasStopped()) return;
-      const ended = Promise.all(waits.map((wait) => wait()));
-      lastWait = waitAtMost(clock, handOverLimits.aloneMs, ended);
+      ended = Promise.all(waits.map((wait) => wait()));
       await waitUnless(clock, ended, () => isLeftAlone(node) || hasStopped());
     },
     // A node that was left alone closes first, which fails the calls that its handlers wait for.
     async afterClose() {
       closed.resolve();
       const alive = clock.keepAlive?.();
-      await lastWait;
+      await ended;
       alive?.cancel();
     },
   };

@@ -18,7 +18,7 @@ import { type ConsumerStep, consumerCall } from '../../../../services/service/co
 import { callType, encodeCall } from '../../../../services/service/formats.ts';
 import { isQueryError } from '../../../../services/service/query-errors.ts';
 import type { QueryWork, WaitOptions } from '../../../shared/index.ts';
-import { isCutOff, waited } from '../../../shared/index.ts';
+import { isCutOff, isLeftAlone, waited } from '../../../shared/index.ts';
 import { sendEncodedQuery, versionAt } from '../calls/encoded-queries.ts';
 import type { MachineRange } from '../calls/machine-keys.ts';
 import type { ServiceAccess } from '../calls/service-access.ts';
@@ -137,7 +137,11 @@ export class Journals {
   async reportOnce(range: SpanRange, step: ConsumerStep): Promise<void> {
     const { node, timing } = this.access.owner;
     const singleAttempt = new Journals(this.access, { timeoutMs: timing.attemptMs });
-    const writing = singleAttempt.forEach(range, (part) => singleAttempt.write(part, step));
+    const writing = singleAttempt.forEach(range, (part) =>
+      waitUnless(timing.clock, singleAttempt.write(part, step), () =>
+        isLeftAlone(node, part.partitionId),
+      ),
+    );
     try {
       await waitUnless(timing.clock, writing, () => isCutOff(node));
     } catch (error) {
