@@ -93,6 +93,11 @@ export function hasMachine({ lackedMachines }: PlacedNode, { machine }: PlacedPa
   return machine === undefined || lackedMachines?.includes(machine) !== true;
 }
 
+/** Whether the node lacks the machine of a partition that its labels would allow it to hold. */
+export function lacksCodeOf(node: PlacedNode, partition: PlacedPartition): boolean {
+  return !hasMachine(node, partition) && hasLabels(node, partition.labels);
+}
+
 /** Whether the node can take a replica of this partition now. */
 export function canTake(node: PlacedNode, partition: PlacedPartition): boolean {
   return isAvailable(node) && hasMachine(node, partition);

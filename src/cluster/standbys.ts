@@ -37,8 +37,10 @@ export const replacedElections = 10;
 export interface SurveyedNode extends PlacedNode {
   /** Its option `voters`; undefined if it has none, or has not told. */
   readonly wantedCount: number | undefined;
-  /** Its options allow it to take a vote, and have the machines for that. */
+  /** Its options allow it to take a vote. */
   readonly isWilling: boolean;
+  /** A machine that it lacks, and would need as a voter of the cluster. */
+  readonly neededMachine?: string | undefined;
   readonly isCaughtUp: boolean;
   /** It is shutting down. */
   readonly isStopping: boolean;
@@ -157,6 +159,7 @@ function bestStandby(survey: VoterSurvey, rest: readonly SurveyedNode[]): Survey
     (node) =>
       node.role === 'learner' &&
       node.isWilling &&
+      node.neededMachine === undefined &&
       node.isCaughtUp &&
       isAvailable(node) &&
       !isDeparting(node) &&
@@ -225,6 +228,17 @@ export function expectsVoteChange(survey: VoterSurvey, newNodeId: NodeId): boole
   });
   if (!hasReachableMajority(votersIn(survey))) return true;
   return nextVoteChange({ ...survey, nodes }) !== undefined;
+}
+
+/** The standby that would get a vote now if it had its `neededMachine`. */
+export function refusedStandby(survey: VoterSurvey): SurveyedNode | undefined {
+  const nodes = survey.nodes.map((node) =>
+    node.neededMachine === undefined
+      ? node
+      : { ...node, neededMachine: undefined, isCaughtUp: true },
+  );
+  const { to } = nextVoteChange({ ...survey, nodes }) ?? {};
+  return survey.nodes.find((node) => node.nodeId === to && node.neededMachine !== undefined);
 }
 
 /** Whether partition 0 will change once the standbys that run have joined and caught up. */

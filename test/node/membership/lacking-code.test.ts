@@ -107,6 +107,9 @@ test('a standby that has lost a service gets no vote, and another one does', asy
   await cluster.crash('c');
   await cluster.run(3 * replacedElections * electionMs);
   assert.deepEqual(kindsOf(cluster), ['abc/d']);
+  const events = [...cluster.seats.values()].flatMap(({ observed }) => observed);
+  const waits = events.filter(({ name }) => name === 'voters-wait');
+  assert.match(String(waits.at(-1)?.fields.reason), lack);
   await joinAll(cluster, 'e');
   await cluster.until(() => kindsOf(cluster).join() === 'abe/cd', 'the vote');
 });
@@ -137,4 +140,30 @@ test('the balancer gives a node only the partitions that it can run, and comes t
   await cluster.drive(node.setMembers({ b: 'removed' }));
   assert.deepEqual(machinesOn('d'), ['ones']);
   assert.deepEqual(await cluster.drive(countsOf(node, tens)), [10]);
+});
+
+test('with a replication factor, a node that is meant to lack a service can be made a voter', async () => {
+  await using cluster = await twoServices({ replicationFactor: 3 });
+  await startUnused(cluster);
+  await cluster.until(() => rosterOf(cluster) === 'a b c d', 'the join');
+  for (const role of ['none', 'voter'] as const)
+    await cluster.drive(cluster.node('a').setMembers({ d: role }));
+  assert.equal(membersOf(cluster)[0], 'abcd/');
+});
+
+test('after a rollback, a node with the same image joins a cluster with a replication factor', async () => {
+  const settings = { ...lacking, replicationFactor: 3 };
+  await using cluster = await namedCluster(settings, { nodes: 4, firstMembers: 3 });
+  await cluster.drive(addToAll(cluster.node('a'), ones));
+  const deploy = async (machines: NonNullable<NodeOptions['machines']>): Promise<void> => {
+    for (const nodeId of 'abc') {
+      await cluster.run(5 * electionMs);
+      await cluster.restart(nodeId, { machines });
+    }
+  };
+  await deploy({ ones, tens });
+  await cluster.drive(addToAll(cluster.node('a'), tens));
+  await deploy({ ones });
+  await joinAll(cluster, 'd');
+  assert.equal(membersOf(cluster)[0], 'abcd/');
 });

@@ -57,3 +57,13 @@ test('the first partitions are not left out while a member serves them (slow)', 
   assert.equal(error.code, 'NO_LEADER');
   assert.equal(rosterOf(cluster), 'a b c');
 });
+
+test('a node joins as a voter before the first service has partitions (slow)', async () => {
+  await using cluster = await namedCluster(
+    { machines: { ones }, machinesOnDemand: true },
+    { nodes: 4, firstMembers: 3 },
+  );
+  await cluster.open('d', through(cluster, 'a'));
+  await cluster.until(() => rosterOf(cluster) === 'a b c d', 'the join');
+  await assertServes(cluster, 'd');
+});

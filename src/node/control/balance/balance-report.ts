@@ -8,7 +8,7 @@ import { planBalance } from '../../../cluster/balance-plan.ts';
 import { hostProblem } from '../../../cluster/hosts.ts';
 import { mapLimits } from '../../../cluster/partition-map.ts';
 import {
-  hasMachine,
+  lacksCodeOf,
   lostAfterTimeouts,
   nodeStates,
   type PlacedNode,
@@ -161,7 +161,7 @@ function partitionProblems(control: Control, surveyed: Survey, moves: readonly M
       note(partitionId, 'its slow leader stays, because a move would abort a leader task');
   for (const node of surveyed.nodes.filter(({ role }) => role !== 'none'))
     for (const partition of surveyed.partitions)
-      if (!hasMachine(node, partition))
+      if (lacksCodeOf(node, partition))
         note(partition.partitionId, lackReason(node.nodeId, partition.machine));
   note(0, hostProblem(surveyed.systemVoters));
   for (const partition of surveyed.partitions)

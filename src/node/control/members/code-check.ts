@@ -12,10 +12,10 @@ import { machineField } from '../../../cluster/partition-map.ts';
 import { hasLabels } from '../../../cluster/placement.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { orNoAnswer } from '../../peers/index.ts';
-import { checkGainedVersions, type Gain } from '../../replica/index.ts';
+import { orNoAnswer, tryCallPeer } from '../../peers/index.ts';
+import { checkGainedVersions, type Gain, imagesTopic } from '../../replica/index.ts';
 import { nowMs } from '../../shared/index.ts';
-import type { Operation } from '../operation.ts';
+import { type Operation, roundTripLimits } from '../operation.ts';
 import {
   askMachines,
   type GivenMachines,
@@ -74,16 +74,27 @@ export class CodeCheck {
 
   /**
    * With a replication factor, a new voter of the cluster gets its replicas only later. It must
-   * have the machines of all these partitions that its labels allow it to hold.
+   * have the machines of all these partitions that its labels allow it to hold, except those that
+   * it is meant to lack (`absentMachines`).
    */
   async checkFutureVoter(
     site: Pick<Site, 'nodeId' | 'labels'>,
     ids: readonly PartitionId[],
   ): Promise<void> {
-    const { entries } = this.#operation.control.cluster.map;
-    const allowed = ids.filter((id) => hasLabels(site, entries.get(id)?.placement.labels ?? []));
+    const { nodeId } = site;
+    const { control } = this.#operation;
+    const { map } = control.cluster;
+    const given = await this.#ask(nodeId);
+    if (given === undefined) return;
+    const limits = roundTripLimits(this.#operation);
+    const call = { topic: imagesTopic, request: undefined, limits };
+    const lacksNames = namesLackedBy(given, map).length > 0;
+    const told = lacksNames ? await tryCallPeer(control.peers, nodeId, call) : undefined;
+    const isExpected = (id: PartitionId): boolean =>
+      hasLabels(site, map.entries.get(id)?.placement.labels ?? []) &&
+      !told?.absentNames.includes(machineField(map, id).machine ?? '');
     await this.checkMachines(
-      allowed.map((partitionId) => ({ partitionId, nodeIds: [site.nodeId] })),
+      ids.filter(isExpected).map((partitionId) => ({ partitionId, nodeIds: [nodeId] })),
     );
   }
 
@@ -92,8 +103,11 @@ export class CodeCheck {
     const { control, limits } = operation;
     const last = this.#answers.get(nodeId);
     if (last !== undefined && nowMs(control) < last.endMs) return last.given;
-    const given = orNoAnswer(askMachines(operation, nodeId), limits);
-    this.#answers.set(nodeId, { endMs: nowMs(control) + control.settings.electionMs, given });
+    const given = orNoAnswer(askMachines(operation, nodeId), limits).then((answer) => {
+      this.#answers.set(nodeId, { endMs: nowMs(control) + control.settings.electionMs, given });
+      return answer;
+    });
+    this.#answers.set(nodeId, { endMs: Infinity, given });
     return given;
   }
 }

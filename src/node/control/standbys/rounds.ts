@@ -7,15 +7,17 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { messageOf } from '../../../base/thrown.ts';
+import { membersRefused } from '../../../cluster/member-plan.ts';
 import { partitionIdsOf } from '../../../cluster/partition-map.ts';
 import { hasReachableMajority, lostAfterTimeouts } from '../../../cluster/placement.ts';
 import { votersOf } from '../../../cluster/placement-repair.ts';
-import { dueRemovals, expectsVoteChange } from '../../../cluster/standbys.ts';
+import { dueRemovals, expectsVoteChange, refusedStandby } from '../../../cluster/standbys.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import { isVoter } from '../../../raft/membership.ts';
 import { isGettingReplicas } from '../../peers/index.ts';
 import { hasReplica, lacksQuorum, leaderNode } from '../../replica/index.ts';
 import { nowMs } from '../../shared/index.ts';
+import { lackReason } from '../members/code-check.ts';
 import { backgroundOperation, leadsSystem, type Operation, systemPartition } from '../operation.ts';
 import { setMembers } from '../set-members.ts';
 import type { Control } from '../state/context.ts';
@@ -69,6 +71,7 @@ async function runRound(operation: Operation): Promise<void> {
     if (isHandingOver(control, survey)) return;
     isBusy = isInCharge && (await tryMoveVotes(operation, survey));
     if (!isBusy) beginRemovals(control, survey);
+    if (isInCharge && !isBusy) checkNoneRefused(control, survey);
     standbys.problem = undefined;
   } catch (error) {
     noteProblem(control, error);
@@ -79,6 +82,13 @@ async function runRound(operation: Operation): Promise<void> {
     standbys.dueTick = control.node.tickCount + (isBusy ? 1 : elections * settings.electionTicks);
     standbys.round = undefined;
   }
+}
+
+/** @throws MEMBERSHIP_REFUSED a vote is due to move, but the only standby lacks a service */
+function checkNoneRefused(control: Control, survey: ClusterSurvey): void {
+  if (![...survey.reports.values()].some(({ lackedMachines }) => lackedMachines?.length)) return;
+  const standby = refusedStandby(voterSurvey(control, survey));
+  if (standby) throw membersRefused(0, lackReason(standby.nodeId, standby.neededMachine));
 }
 
 /** Whether it is this node's turn to move votes. Two nodes that both think so do no harm. */

@@ -7,8 +7,7 @@ import {
   addTo,
   type Demand,
   demandOf,
-  hasLabels,
-  hasMachine,
+  lacksCodeOf,
   type PlacedNode,
   type PlacedPartition,
   roleIn,
@@ -179,16 +178,16 @@ function surveyedNode(
   );
   // A partition that has stopped everywhere says nothing against a standby in the others.
   const sharesTrouble = !isFailing && report?.failingIds?.some((id) => id !== 0) === true;
-  // With a vote in partition 0, it would be expected to take one in this partition too.
-  const lacksCode =
-    Boolean(node.lackedMachines?.length) &&
-    partitions.some((each) => !hasMachine(node, each) && hasLabels(node, each.labels));
+  const unserved = node.lackedMachines?.length
+    ? partitions.find((each) => lacksCodeOf(node, each))
+    : undefined;
   return {
     ...node,
     role: keepsRole ? node.role : roleIn(system, nodeId),
     state: isReachable ? node.state : 'unreachable',
     wantedCount: report?.wantedCount,
-    isWilling: report?.isWilling === true && !lacksCode,
+    isWilling: report?.isWilling === true,
+    neededMachine: unserved?.machine,
     isCaughtUp: (report?.isBehind === false || sharesTrouble) && system.caughtUp.includes(nodeId),
     isStopping: isReachable && report?.isStopping === true,
     isLeaving: phase === 'leaving',
