@@ -29,7 +29,10 @@ export function* keyBatchesOf(reader: DatabaseSync, table: KeyedTable): Generato
   const keysOf = (rows: Row[]): string[] => rows.map(([key]) => JSON.parse(key) as string);
   const first = selectWhere(reader, table, 'true');
   // If columns hide the rowid, no batch could tell where to continue, so there is only one.
-  if (table.identity[0] === rowid && !hasRowids(reader, table)) return yield keysOf(first(-1, []));
+  if (table.identity[0] === rowid && !hasRowids(reader, table)) {
+    yield keysOf(first(-1, []));
+    return;
+  }
   const nearestFirst = conditionsAfter(table)
     .map((condition, at) => ({ select: selectWhere(reader, table, condition), width: at + 1 }))
     .reverse();

@@ -7,7 +7,7 @@ import { replacedElections } from '../../../src/cluster/standbys.ts';
 import type { NodeOptions } from '../../../src/node/shared/api/options.ts';
 import { joinAll, membersOf, rosterOf, through } from '../../support/changing-cluster.ts';
 import { addToAll, countsOf, namedCluster, ones, tens } from '../../support/named-cluster.ts';
-import { electionMs, type NodeCluster } from '../../support/node-cluster.ts';
+import { electionMs, type NodeCluster, nodeCluster } from '../../support/node-cluster.ts';
 
 const lacking = { machines: { ones } };
 const lack = /"d" lacks the service "tens"; start it with the same modules/;
@@ -48,8 +48,11 @@ test('the plan refuses a node without a service, and the change works once it ha
 });
 
 test('a node with services gets no partition of the option stateMachine', async () => {
-  await using cluster = await namedCluster({ stateMachine: ones }, { nodes: 4, firstMembers: 3 });
-  await joinAll(cluster, 'd', { stateMachine: undefined, machines: { tens }, joinAs: 'none' });
+  await using cluster = nodeCluster({ nodes: 4, firstMembers: 3, machine: undefined });
+  await cluster.drive(
+    Promise.all(['a', 'b', 'c'].map((id) => cluster.begin(id, { stateMachine: ones }))),
+  );
+  await joinAll(cluster, 'd', { machines: { tens }, joinAs: 'none' });
   const error = await cluster.driveFailure(cluster.node('a').setMembers({ d: 'voter' }));
   assert.match(error.message, /"d" runs services, and lacks the option stateMachine/);
 });

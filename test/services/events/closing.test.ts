@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { sleep } from '../../../src/base/sleep.ts';
 import { handOverLimits } from '../../../src/node/api/services/events/closing.ts';
 import { follow } from '../../support/counters.ts';
-import { electionMs } from '../../support/node-cluster.ts';
+import { codeOf, electionMs } from '../../support/node-cluster.ts';
 import { outbox } from '../../support/outbox.ts';
 
 type Cluster = Awaited<ReturnType<typeof outbox>>;
@@ -74,10 +74,9 @@ test('when all nodes close together, they wait for a handler, but not for a quor
 
 test('when all nodes close together, the write of a handler fails at once (slow)', async () => {
   let code: unknown;
-  const ms = await closeAllMs(async ({ time, node, machine }) => {
-    await sleep(time, 50);
-    const writing = node('b').service(machine).say('b1');
-    code = await writing.catch((error) => error.code);
+  const ms = await closeAllMs(async (cluster) => {
+    await sleep(cluster.time, 50);
+    code = await cluster.node('b').service(cluster.machine).say('b1').catch(codeOf);
   });
   assert.deepEqual([code, ms < 300], ['NODE_CLOSED', true], `${ms} ms`);
 });
@@ -94,7 +93,7 @@ test('nodes that close together do not hand their partitions to each other (slow
     cluster.consume(() => sleep(cluster.time, 200), { nodeId, consumer: nodeId, leaseMs }),
   );
   await cluster.run(1_000);
-  await cluster.send('say', [...'abcdefgh']);
+  await cluster.send('say', 'abcdefgh'.split(''));
   await cluster.until(() => consumers.every(({ seen }) => seen.length > 0), 'the first events');
   const beganMs = cluster.time.monotonicMs();
   await cluster.drive(Promise.all(cluster.nodeIds.map((id) => cluster.node(id).close())));
