@@ -15,10 +15,20 @@ export function trackFocus(): void {
     const trail: HTMLElement[] = [];
     for (let each = target as HTMLElement | null; each; each = each.parentElement) trail.push(each);
     for (const layer of trails.keys()) if (!layer.isConnected) trails.delete(layer);
-    trails.set(trail[0]?.closest('dialog') ?? document.body, trail);
+    trails.set(layerOf(target as Element), trail);
   });
-  // A click beside all controls takes the focus away on purpose.
-  addEventListener('pointerdown', () => trails.delete(topLayer()));
+  // It captures, to come before an element's own listener, which may have the page drawn anew.
+  document.addEventListener('blur', forgetIfLeftOnPurpose, { capture: true });
+}
+
+/** A usable element loses the focus by Tab, by a click, or when a phone's keyboard is closed. */
+function forgetIfLeftOnPurpose({ target }: Event): void {
+  const left = target as Element;
+  // An element that is being removed is still there during this event.
+  queueMicrotask(() => {
+    const isUsable = left.checkVisibility() && !left.closest('[inert], :disabled');
+    if (isUsable && document.activeElement === document.body) trails.delete(layerOf(left));
+  });
 }
 
 /** Gives a lost focus back to its element, or else to the nearest control. */
@@ -37,6 +47,10 @@ export function keepFocus(): void {
       if (document.activeElement === control) return;
     }
   }
+}
+
+function layerOf(element: Element): Element {
+  return element.closest('dialog') ?? document.body;
 }
 
 function topLayer(): Element {

@@ -73,6 +73,41 @@ suite('a list', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
     assert.equal(await page.evaluate('document.activeElement.tagName'), 'BODY');
   });
 
+  test('does not take back a focus that the browser has ended', async () => {
+    const { page } = site;
+    await openQueue('blurred', 1);
+    const field = page.getByLabel('Id or unique id');
+    await field.focus();
+    // As a phone does when its keyboard is closed.
+    await field.blur();
+    for (const _ of numbers(2)) await page.waitForResponse('**/v1/cluster');
+    assert.equal(await page.evaluate('document.activeElement.tagName'), 'BODY');
+  });
+
+  test('lets the focus leave Copy, by a key or a click', async () => {
+    const { page } = site;
+    await openQueue('copied', 1);
+    await page.getByRole('table').getByRole('link').press('Enter');
+    const block = page.getByRole('group', { name: 'Error' });
+    for (const [leave, tagName] of [
+      [() => page.keyboard.press('Tab'), 'PRE'],
+      [() => block.getByRole('heading').click(), 'BODY'],
+    ] as const) {
+      await press(block, 'Copy');
+      await shows(block, 'Copied');
+      await leave();
+      await shows(block, /^Copy$/);
+      assert.equal(await page.evaluate('document.activeElement.tagName'), tagName);
+    }
+  });
+
+  test('lets Tab pass the plots', async () => {
+    await site.visit([]);
+    const plot = site.page.getByRole('group', { name: 'Plots' });
+    await plot.press('Tab');
+    assert.equal(await plot.and(site.page.locator(':focus')).count(), 0);
+  });
+
   test('has its actions in sight when it is scrolled', async () => {
     const { page } = site;
     await openQueue('scrolled', 20);
