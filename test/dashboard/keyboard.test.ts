@@ -108,6 +108,20 @@ suite('a list', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
     assert.equal(await plot.and(site.page.locator(':focus')).count(), 0);
   });
 
+  test('stays where it is when the focus moves among its actions', async () => {
+    const { page } = site;
+    await openQueue('still', 20);
+    for (const size of [phone, { ...desktop, height: 500 }]) {
+      await page.setViewportSize(size);
+      await page.getByRole('checkbox').last().check();
+      const scrollPx = await page.evaluate('scrollY');
+      await page.getByRole('button', { name: 'Retry 1…' }).focus();
+      await page.keyboard.press('Tab');
+      await focusIs('button', 'Remove 1…');
+      assert.equal(await page.evaluate('scrollY'), scrollPx);
+    }
+  });
+
   test('has its actions in sight when it is scrolled', async () => {
     const { page } = site;
     await openQueue('scrolled', 20);
