@@ -7,7 +7,7 @@ import { html, nothing, type TemplateResult } from 'lit-html';
 import type { Action, ActionOutcome, Plan } from './actions.ts';
 import { nodeName, notice, prose, table } from './parts.ts';
 import { refresh, refreshPage } from './polling.ts';
-import { Refusal, reasonOf } from './requests.ts';
+import { isDefiniteRefusal, reasonOf } from './requests.ts';
 import { canAct, state, type Task, update } from './state.ts';
 import type { Tone } from './verdict.ts';
 import { formatInteger, sentence } from './words.ts';
@@ -59,7 +59,7 @@ async function confirm(task: Task): Promise<void> {
     if (typeof outcome === 'string') advance(task, { phase: 'done', message: outcome });
     else advance(task, { phase: 'done', message: outcome.message, outcome });
   } catch (error) {
-    const isUnsure = !(error instanceof Refusal) && !task.action.changesNothing;
+    const isUnsure = !isDefiniteRefusal(error) && !task.action.changesNothing;
     const uncertaintyNote = isUnsure
       ? ' The outcome is unknown. The change may have been made, or a part of it: look before you repeat it.'
       : '';

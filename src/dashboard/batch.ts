@@ -2,7 +2,7 @@
 // messages or events, and records the outcome for each. It continues after a refusal that concerns
 // only one item, and stops at any other failure, which would affect all items.
 
-import { Refusal, reasonOf } from './requests.ts';
+import { isDefiniteRefusal, reasonOf } from './requests.ts';
 
 /**
  * The number of concurrent requests. A browser has six connections to the node, and polling needs
@@ -76,10 +76,6 @@ export async function runBatch<Item>(batch: Batch<Item>): Promise<BatchResult<It
     result.stopReason = reasonOf(error);
   }
   return result;
-}
-
-function isDefiniteRefusal(error: unknown): error is Refusal {
-  return error instanceof Refusal && !error.mayHaveCommitted;
 }
 
 async function runWorker<Item>(

@@ -15,6 +15,11 @@ export class Refusal extends Error {
   }
 }
 
+/** Whether a request that has failed with this error is known to have changed nothing. */
+export function isDefiniteRefusal(error: unknown): error is Refusal {
+  return error instanceof Refusal && !error.mayHaveCommitted;
+}
+
 interface ErrorJson {
   readonly code?: string;
   readonly message: string;
@@ -52,7 +57,9 @@ export async function send(path: string, { body, signal }: RequestOptions): Prom
   if (response.headers.get('content-type') !== 'application/json')
     throw new Error(`a proxy answered with status ${response.status}`);
   const error = (await response.json()) as Partial<ErrorJson>;
-  throw new Refusal({ message: `status ${response.status}`, ...error });
+  // An error without a code is from a proxy, which may have passed the request on.
+  const mayHaveCommitted = response.status >= 500 && error.code === undefined;
+  throw new Refusal({ message: `status ${response.status}`, mayHaveCommitted, ...error });
 }
 
 /** For answers with values of the application, in which null must stay null. */

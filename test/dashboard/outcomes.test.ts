@@ -32,7 +32,7 @@ suite('the outcome of an action', { skip: skipWithoutBrowser, timeout: 600_000 }
 
   async function onCall(kind: string, handle: (route: Route) => Promise<void>): Promise<void> {
     await site.page.route('**/v1/recipes', (route) =>
-      route.request().postData()?.includes(kind) ? handle(route) : route.continue(),
+      route.request().postData()?.includes(kind) ? handle(route) : route.fallback(),
     );
   }
 
@@ -85,6 +85,26 @@ suite('the outcome of an action', { skip: skipWithoutBrowser, timeout: 600_000 }
       const status = String(await site.dialog.getByRole('status').textContent());
       assert.equal(status.trim(), 'The outcome is unknown. The connection failed.');
       await picture(site.page, 'lost-answer');
+    });
+
+  for (const [who, json] of [
+    ['a proxy', { message: 'Endpoint request timed out' }],
+    ['the node', { code: 'TIMEOUT', message: 'no answer came', mayHaveCommitted: true }],
+  ] as const)
+    test(`a timeout that ${who} reports leaves the outcome unknown`, async () => {
+      const { page } = site;
+      await using recipes = openRecipes(site.node);
+      await failJobs(recipes.queue(who), ['a']);
+      await site.visit(['queues', who]);
+      for (const kind of ['queue.retry', 'queue.pause'])
+        await onCall(kind, (route) => route.fulfill({ status: 504, json }));
+      for (const button of ['Retry all', 'Pause']) {
+        await press(page, `${button}…`);
+        await site.confirm(button);
+        await shows(site.dialog, json.message);
+        assert.match(String(await site.dialog.textContent()), /The outcome is unknown/);
+        await press(site.dialog, 'Close');
+      }
     });
 
   test('a lost answer to the retry of all timers leaves the outcome unknown', async () => {
