@@ -23,10 +23,7 @@ export interface PageRequest {
  * After its cells, a row has its key as SQL, or NULL if it has none or a very long one.
  */
 export function selectOf(table: TableDescription, { from, isReversed }: PageRequest): string {
-  const key =
-    orderOf(table)
-      .map((term) => `quote(${term})`)
-      .join(` || ',' || `) || 'NULL';
+  const key = orderOf(table).map(literalOf).join(` || ',' || `) || 'NULL';
   const cells = [
     ...cellsOf(table),
     `iif(length(${key}) > ${rowLimits.keyLengthMax}, NULL, ${key})`,
@@ -53,6 +50,12 @@ export function selectValueOf(
       ? ` WHERE (${orderOf(table).join()}) = (${key})`
       : `${orderBy(table, isReversed)} LIMIT 1 OFFSET ${from}`;
   return `SELECT ${[quoted(column), ...cellsOf(table)].join()} FROM ${quoted(table.name)}${row}`;
+}
+
+/** An expression that gives a value as SQL. `quote` alone would end a string at its first NUL. */
+function literalOf(term: string): string {
+  const text = `'CAST(' || quote(CAST(${term} AS BLOB)) || ' AS TEXT)'`;
+  return `iif(typeof(${term}) = 'text', ${text}, quote(${term}))`;
 }
 
 function cellsOf({ columns }: TableDescription): string[] {

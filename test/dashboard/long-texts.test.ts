@@ -79,6 +79,13 @@ suite('a long value', { skip: skipWithoutBrowser, timeout: 600_000 }, () => {
     await expectWhole(rowAt(1), 'a line\n'.repeat(9));
   });
 
+  test('of a table is read from its own row if the key has a NUL', async () => {
+    await run('DELETE FROM pairs');
+    await run(`INSERT INTO pairs VALUES ('a', 1, 'other'), ('a' || char(0) || 'b', 1, ?)`, long);
+    await site.visit(['services', 'data', 'data', 'pairs']);
+    await expectWhole(rowAt(1), long);
+  });
+
   test('of a job is whole in the list and on its page, and so is its error', async () => {
     await using recipes = openRecipes(site.node);
     const error = 'Error: no\n    at send (mailer.ts:12:9)';
