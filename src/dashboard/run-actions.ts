@@ -53,9 +53,14 @@ export const runKind: Kind<RunSummary> = {
     {
       name: 'Cancel',
       participle: 'told to stop',
-      effects: ['A run undoes its finished steps, last first, and ends.'],
+      effects: [
+        'A run undoes its finished steps, last first, and ends. One that was stuck and has recovered goes on.',
+      ],
       isFinal: true,
-      newCheck: () => async (run) => (await presentOf(run)) !== undefined,
+      newCheck: () => async (run) => {
+        const present = await presentOf(run);
+        return present !== undefined && (run.status !== 'stuck' || present.status === 'stuck');
+      },
       suits: (run) => !hasEnded(run),
       apply: calling('cancel'),
     },

@@ -127,6 +127,35 @@ suite('a final action on a list', { skip: skipWithoutBrowser, timeout: 600_000 }
     assert.deepEqual(await idsOf('patient', 'waiting'), ['new']);
   });
 
+  test('does not cancel a stuck run that has recovered', async () => {
+    await using flows = openWorkflows(site.node);
+    const withStep = (name: string) =>
+      defineWorkflow('changed', async (flow) => {
+        await flow.step(name, () => {});
+        await flow.waitFor('first');
+        await flow.waitFor('second');
+      });
+    const [former, changed] = [withStep('former'), withStep('changed')];
+    const has = (status: 'waiting' | 'stuck') => async () =>
+      (await flows.list({ workflow: 'changed', status })).length === 1;
+    let worker = flows.work([former], { onError() {} });
+    await flows.start(former, undefined, { id: 'a' });
+    await until('it waits', has('waiting'));
+    await worker.stop();
+    worker = flows.work([changed], { onError() {} });
+    await flows.signal(changed, 'a', 'first');
+    await until('it is stuck', has('stuck'));
+    await site.visit(['workflows', 'changed'], { status: 'stuck' });
+    await review('Cancel all');
+    await worker.stop();
+    flows.work([former], { onError() {} });
+    await flows.retry(former, 'a');
+    await until('it has recovered', has('waiting'));
+    await site.confirm('Cancel all', 'cancel');
+    await shows(site.dialog, /told to stop/);
+    assert.ok(await has('waiting')());
+  });
+
   for (const [what, count, length] of [
     ['few', 3, 1],
     ['more than the node lists', 1_010, 1],
