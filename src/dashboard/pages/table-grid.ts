@@ -18,7 +18,7 @@ export interface RowSource {
 const timeoutMs = 4_000;
 
 /** @throws Refusal */
-export async function readRows(
+export async function fetchRows(
   { service, partition }: RowSource,
   sql: string,
   signal: AbortSignal,
@@ -38,7 +38,7 @@ export function gridView(
     const [cells, key = null] = [row.slice(0, -1), row.at(-1)];
     async function read(column: string): Promise<string> {
       const sql = selectValueOf(table, { ...page, from: page.from + at, column, key });
-      const [[value, ...presentCells] = []] = await readRows(page, sql, timeoutSignal());
+      const [[value, ...presentCells] = []] = await fetchRows(page, sql, timeoutSignal());
       const isSameRow = key !== null || JSON.stringify(presentCells) === JSON.stringify(cells);
       if (value === undefined || !isSameRow) throw new Error('its row has changed or is gone');
       return wholeCell(value).text;

@@ -15,7 +15,7 @@ import { notice, prose } from '../parts.ts';
 import { fetchJsonWithNulls, Refusal } from '../requests.ts';
 import { type PageRequest, rowLimits, selectOf } from '../table-rows.ts';
 import { formatInteger } from '../words.ts';
-import { gridView, type Row, type RowSource, readRows } from './table-grid.ts';
+import { fetchRows, gridView, type Row, type RowSource } from './table-grid.ts';
 
 /**
  * The page polls slowly: a node runs only two SQL statements at a time, and operators need them.
@@ -60,7 +60,7 @@ export function tablePage(
       if (table === undefined) return {};
       const wanted = { from: countIn(query.from), isReversed: query.order === 'reversed' };
       const partition = countIn(query.partition) || partitionsOf(cluster, service)[0];
-      const rows = await readRows({ service, partition }, selectOf(table, wanted), signal).catch(
+      const rows = await fetchRows({ service, partition }, selectOf(table, wanted), signal).catch(
         reasonIn,
       );
       return { table, page: { ...wanted, service, partition, rows } };
