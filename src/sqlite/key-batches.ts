@@ -6,6 +6,7 @@ import type { DatabaseSync, SQLInputValue } from 'node:sqlite';
 import {
   addressOf,
   equalsExactValue,
+  exactBindings,
   exactParameter,
   exactValue,
   hasRowids,
@@ -69,8 +70,6 @@ function selectWhere(reader: DatabaseSync, table: KeyedTable, condition: string)
   );
   statement.setReadBigInts(true);
   statement.setReturnArrays(true);
-  return (count, values) => {
-    const bound = Object.fromEntries(values.map((value, at) => [`:v${at}`, value]));
-    return statement.all({ ...bound, ':count': BigInt(count) }) as unknown as Row[];
-  };
+  return (count, values) =>
+    statement.all({ ...exactBindings(values), ':count': BigInt(count) }) as unknown as Row[];
 }

@@ -71,8 +71,10 @@ export class Changes {
     if (name === undefined) return;
     if (verb === 'create' && wordOf(tokens[name.end]) === 'as')
       this.#filledColumns.push({ table: name.value, columns: undefined });
-    if (verb === 'drop') this.#removedTables.add(name.value);
-    if (verb === 'drop') this.#droppedTables.push(name.value);
+    if (verb === 'drop') {
+      this.#removedTables.add(name.value);
+      this.#droppedTables.push(name.value);
+    }
     if (verb === 'alter') this.#noteAlteration(name.value, tokens.slice(name.end));
     else Object.assign(this.#changeOf(name.value), { isInserted: true, isDeleted: true });
   }
@@ -166,13 +168,16 @@ export class Changes {
     const names = tokens.map(({ value }) => normalizedName(value));
     const last = names.at(-1) ?? '';
     this.#alteredTables.add(table);
-    if (words[0] === 'rename' && words[1] === 'to') this.#removedTables.add(table);
-    if (words[0] === 'rename' && words[1] !== 'to')
-      this.#renamedColumns.push({ table, names: [names.at(-3) ?? '', last] });
     if (words[0] === 'add')
       this.#filledColumns.push({ table, columns: [names[words[1] === 'column' ? 2 : 1] ?? ''] });
-    if (words[0] === 'rename')
-      this.#addAlias(words[1] === 'to' ? table : (names.at(-3) ?? ''), last);
+    if (words[0] === 'rename' && words[1] === 'to') {
+      this.#removedTables.add(table);
+      this.#addAlias(table, last);
+    } else if (words[0] === 'rename') {
+      const former = names.at(-3) ?? '';
+      this.#renamedColumns.push({ table, names: [former, last] });
+      this.#addAlias(former, last);
+    }
     // A dropped column counts as updated, because it may be added again without its values.
     else if (words[0] === 'drop') this.#changeOf(table).updatedColumns.add(last);
     else if (words.includes('references')) {
