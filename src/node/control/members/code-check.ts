@@ -12,15 +12,15 @@ import { machineField } from '../../../cluster/partition-map.ts';
 import { hasLabels } from '../../../cluster/placement.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { orNoAnswer, tryCallPeer } from '../../peers/index.ts';
+import { tryCallPeer } from '../../peers/index.ts';
 import { checkGainedVersions, type Gain, imagesTopic } from '../../replica/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import { type Operation, roundTripLimits } from '../operation.ts';
 import {
-  askMachines,
   type GivenMachines,
   namesLackedBy,
   servesUnnamed,
+  tryAskMachines,
 } from '../partitions/machine-calls.ts';
 
 /** The nodes to which these steps give a replica or a vote. */
@@ -99,11 +99,10 @@ export class CodeCheck {
   }
 
   #ask(nodeId: NodeId): Promise<GivenMachines | undefined> {
-    const operation = this.#operation;
-    const { control, limits } = operation;
+    const { control } = this.#operation;
     const last = this.#answers.get(nodeId);
     if (last !== undefined && nowMs(control) < last.endMs) return last.given;
-    const given = orNoAnswer(askMachines(operation, nodeId), limits).then((answer) => {
+    const given = tryAskMachines(this.#operation, nodeId).then((answer) => {
       this.#answers.set(nodeId, { endMs: nowMs(control) + control.settings.electionMs, given });
       return answer;
     });

@@ -3,7 +3,7 @@
 import { flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import type { PartitionMap } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { callPeer, type Topic, throwWithoutEffect } from '../../peers/index.ts';
+import { callPeer, orNoAnswer, type Topic, throwWithoutEffect } from '../../peers/index.ts';
 import { machinesMax, nameOfMachine } from '../../shared/index.ts';
 import { type Operation, roundTripLimits } from '../operation.ts';
 import type { Control } from '../state/context.ts';
@@ -44,6 +44,14 @@ export function localMachineOptions({ settings }: Control): GivenMachines {
 export function askMachines(operation: Operation, nodeId: NodeId): Promise<GivenMachines> {
   const call = { topic: machinesTopic, request: undefined, limits: roundTripLimits(operation) };
   return callPeer(operation.control.peers, nodeId, call).catch(throwWithoutEffect);
+}
+
+/** As `askMachines`, but undefined if the node does not answer. @throws ABORTED */
+export function tryAskMachines(
+  operation: Operation,
+  nodeId: NodeId,
+): Promise<GivenMachines | undefined> {
+  return orNoAnswer(askMachines(operation, nodeId), operation.limits);
 }
 
 /** A node without any machine runs the partitions of the option `stateMachine` as plain logs. */

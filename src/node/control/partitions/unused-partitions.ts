@@ -6,10 +6,9 @@
 import { hasUnnamedKeys, partitionsOfSpace } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { isMajority } from '../../../raft/quorum.ts';
-import { orNoAnswer } from '../../peers/index.ts';
 import { findMembers } from '../members/member-lookup.ts';
 import { type Operation, systemPartition } from '../operation.ts';
-import { askMachines, localMachineOptions, servesUnnamed } from './machine-calls.ts';
+import { localMachineOptions, servesUnnamed, tryAskMachines } from './machine-calls.ts';
 
 /**
  * The first partitions, if no member that answers serves them, and a majority of the voters has
@@ -22,9 +21,7 @@ export async function unusedPartitionIds(operation: Operation): Promise<Set<Part
   const { map, roster } = control.cluster;
   if (!hasUnnamedKeys(map) || servesUnnamed(localMachineOptions(control))) return new Set();
   const answers = await Promise.all(
-    roster.members.map(({ nodeId }) =>
-      orNoAnswer(askMachines(operation, nodeId), operation.limits),
-    ),
+    roster.members.map(({ nodeId }) => tryAskMachines(operation, nodeId)),
   );
   if (answers.some((options) => options !== undefined && servesUnnamed(options))) return new Set();
   const { voters } = await findMembers(operation, systemPartition(control));

@@ -21,7 +21,7 @@ import {
   scaleElectionTimeout,
 } from '../../../raft/raft.ts';
 import { type ReplicaId, Role } from '../../../raft/types.ts';
-import { isTakingPart, type Peer } from '../../peers/index.ts';
+import { isTakingPart, type Peer, peerOfReplica } from '../../peers/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { guard, markDirty } from '../turns.ts';
@@ -142,6 +142,6 @@ export function delayNextCampaign({ electionTiming, raft }: Partition): void {
 }
 
 function connectedPeer({ peers }: Replicas, id: ReplicaId): Peer | undefined {
-  const peer = peers.table.get(peers.nodeIds.get(id) ?? '');
+  const peer = peerOfReplica(peers, id);
   return isTakingPart(peer) ? peer : undefined;
 }
