@@ -6,6 +6,7 @@ import type { StepsJson } from '../http/operators/json/members.ts';
 import type { BalanceJson, ChangeJson } from '../http/operators/json/partitions.ts';
 import type { ClusterOverview, Explanation } from '../index.ts';
 import { archiveBytesMax, archiveOf } from './backup-archive.ts';
+import { machinesOf } from './machines.ts';
 import { fetchJson, Refusal, send } from './requests.ts';
 import type { Tone } from './verdict.ts';
 import { formatBytes, formatIdRanges, formatInteger, pluralize } from './words.ts';
@@ -179,14 +180,15 @@ export function addNode(cluster: ClusterOverview): Action {
 }
 
 /** Without a module, `kommander serve` runs the key-value store, and could not serve a service. */
-function startInstructions({ nodes, partitions, services = [] }: ClusterOverview): string {
+function startInstructions(cluster: ClusterOverview): string {
+  const { nodes, services = [] } = cluster;
   const join = nodes
     .flatMap(({ endpoint, report }) => (report && endpoint) ?? [])
     .slice(0, 3)
     .join();
-  const names = [...new Set(partitions.flatMap(({ machine }) => machine ?? []))].sort();
-  const hasUnnamed = partitions.some(({ partitionId, machine }) => partitionId > 0 && !machine);
-  const needsModule = services.length > 0 || !hasUnnamed;
+  const machines = machinesOf(cluster);
+  const names = machines.filter((name) => name !== '');
+  const needsModule = services.length > 0 || !machines.includes('');
   const exported = names.length > 0 ? ` (${names.join(', ')})` : '';
   return [
     'Start it with the code and the security options of the others. It joins without a role, and appears below.',

@@ -3,21 +3,11 @@
 
 import { html, nothing, type TemplateResult } from 'lit-html';
 import type { ClusterOverview } from '../index.ts';
+import { machinesOf } from './machines.ts';
 import { hrefWith, navigateTo } from './navigation.ts';
 import { tabs } from './page-parts.ts';
 import { notice } from './parts.ts';
 import { state } from './state.ts';
-
-/**
- * The names of the state machines, each of which has its own key space. That of the option
- * `stateMachine` has the empty name.
- */
-export function machinesOf({ partitions }: ClusterOverview): string[] {
-  const names = partitions.flatMap(({ partitionId, machine = '' }) =>
-    partitionId > 0 ? machine : [],
-  );
-  return [...new Set(names)].sort();
-}
 
 export function findKey(key: string | undefined, machine: string | undefined): void {
   navigateTo(hrefWith({ key, machine }));
