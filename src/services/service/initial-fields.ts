@@ -3,7 +3,7 @@
 import { type InitialFields, initialFieldsMax } from '../../ports/initial-fields.ts';
 import type { AnyDefinition } from '../definition.ts';
 import { hasFields, objectsMax } from '../state/absent-fields.ts';
-import { workflowsKey } from './commands.ts';
+import { isOfLibrary } from './commands.ts';
 import { storageOf } from './store.ts';
 import { versionsOf } from './versions.ts';
 
@@ -11,7 +11,7 @@ import { versionsOf } from './versions.ts';
 export function initialFieldsOf(given: AnyDefinition): InitialFields[] {
   const { definition } = versionsOf(given).newest;
   const { previous, _code, version = 1 } = definition;
-  if (definition.builtIn || workflowsKey in definition || storageOf(definition)) return [];
+  if (isOfLibrary(definition) || storageOf(definition)) return [];
   const build = _code?.id ?? _code?.alias;
   const identity = {
     version: build === undefined ? String(version) : `build ${build}`,
