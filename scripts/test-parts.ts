@@ -2,7 +2,6 @@
 // others run nightly.
 
 import process from 'node:process';
-import { releases } from '../test/compatibility/upgrades/releases.ts';
 import { installedCommand } from './installed-command.ts';
 import { hasSlowTests, isSlowFile, slowMark, testFiles, testProcesses } from './test-processes.mjs';
 import { prepareRunner, watchdogOption } from './test-runner.mjs';
@@ -85,13 +84,10 @@ const filesByPart = Map.groupBy(testFiles(), (file): string | undefined => {
   return gatePaths.some((start) => file.startsWith(start)) ? 'slow-files' : 'nightly-files';
 });
 
-const commits = [...releases.keys()];
-const upgradeFrom = ['scripts/upgrades.ts', '--engine', 'segment', '--from'];
-
 export const gateParts: readonly Part[] = [
   tests('slow-tests', `--test-name-pattern=${slowMark.source}`),
   tests('slow-files'),
-  program('upgrade', ...upgradeFrom, ...commits.slice(-1)),
+  program('upgrade', 'scripts/upgrades.ts', '--engine', 'segment'),
   program('installation', 'scripts/package-matrix.ts', 'readme'),
 ];
 
@@ -105,7 +101,6 @@ export const nightlyParts: readonly Part[] = [
   program('accidents', 'scripts/accidents.ts'),
   program('tabs', 'test/client/tabs/main.ts'),
   program('next-app', 'test/frameworks/next-app.ts'),
-  program('older-upgrades', ...upgradeFrom, ...commits.slice(0, -1)),
   program(
     'package',
     'scripts/package-matrix.ts',

@@ -1,21 +1,19 @@
 // Upgrades clusters of real processes node by node under load: forward, back and forward again,
-// from every release and with every engine. It needs the history of the repository.
+// from the last release and with every engine. It needs the history of the repository.
 
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import process from 'node:process';
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { checkOut, releases } from '../test/compatibility/upgrades/releases.ts';
+import { checkOut, lastRelease } from '../test/compatibility/upgrades/releases.ts';
 import { makeRoundTrip } from '../test/compatibility/upgrades/round-trip.ts';
 
 const {
-  from,
   engine: engines,
   hold,
   ...settings
 } = new Command('npm run upgrades --')
-  .addOption(someOf('--from <COMMIT...>', 'the earlier releases', [...releases.keys()]))
   .addOption(someOf('--engine <NAME...>', 'the log engines', ['segment', 'rocksdb', 'sqlite']))
   .addOption(
     new Option('--transport <HOW>', "between the nodes (default: each release's own)").choices([
@@ -25,14 +23,9 @@ const {
   )
   .option('--writers <N>', 'clients that write new keys', positive, 2)
   .option('--think-ms <MS>', 'their pause after each write', positive, 200)
-  .option(
-    '--hold',
-    'clients ask for sessions, and --hold-generation must keep a downgrade possible',
-    false,
-  )
+  .option('--hold', 'upgrade with --hold-generation first', false)
   .parse()
   .opts<{
-    from: string[];
     engine: string[];
     transport: string | undefined;
     writers: number;
@@ -43,19 +36,16 @@ const {
 const parent = mkdtempSync(join(tmpdir(), 'kommander-upgrades-'));
 process.env.NODE_COMPILE_CACHE = join(parent, 'compiled');
 const present = checkOut(parent);
-for (const [commit, generation] of [...releases].filter(([each]) => from.includes(each))) {
-  const earlier = checkOut(parent, commit);
-  for (const engine of new Set(engines)) {
-    const directory = join(parent, `${commit}-${engine}`);
-    const name = `${commit} (generation ${generation}) ${engine}`;
-    try {
-      const trip = { ...settings, directory, earlier, present, generation, engine, isHeld: hold };
-      process.stdout.write(`ok    ${name}: ${await makeRoundTrip(trip)}\n`);
-      rmSync(directory, { recursive: true });
-    } catch (error) {
-      process.stdout.write(`FAILS ${name}: ${String(error)}\ndata and logs: ${directory}\n`);
-      process.exitCode = 1;
-    }
+const earlier = checkOut(parent, lastRelease);
+for (const engine of new Set(engines)) {
+  const directory = join(parent, engine);
+  try {
+    const trip = { ...settings, directory, earlier, present, engine, isHeld: hold };
+    process.stdout.write(`ok    ${engine}: ${await makeRoundTrip(trip)}\n`);
+    rmSync(directory, { recursive: true });
+  } catch (error) {
+    process.stdout.write(`FAILS ${engine}: ${String(error)}\ndata and logs: ${directory}\n`);
+    process.exitCode = 1;
   }
 }
 if (!process.exitCode) rmSync(parent, { recursive: true });

@@ -71,7 +71,6 @@ jobs:
           - accidents
           - tabs
           - next-app
-          - older-upgrades
           - package
     steps: *steps
 

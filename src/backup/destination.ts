@@ -8,7 +8,7 @@ import { isKommanderError, KommanderError } from '../base/errors.ts';
 import { errorCodeOf } from '../base/thrown.ts';
 import type { BackupStore, StoreCall } from '../ports/backup-store.ts';
 import { type BackupRecord, recordName, recordsPrefix, sequenceIn } from './format.ts';
-import { markLimits, markOf, matchesMark } from './marks.ts';
+import { markLimits, matchesMark } from './marks.ts';
 import type { Mark } from './memory.ts';
 import { getRecord, namesIn, type Objects } from './objects.ts';
 
@@ -130,25 +130,6 @@ export async function checkMark(objects: Objects, mark: Mark, seen?: Mark): Prom
   if (mark.isLarge && wasCheckedBefore && (await newestSequence(objects)) === mark.sequence) return;
   const difference = await differenceFrom(objects, mark);
   if (difference !== undefined) throw destinationError(objects.title, difference, mark);
-}
-
-/**
- * Fetches a record and makes its mark. That is needed if the shipper runs an earlier release, which
- * reports only the record's number, without a digest.
- * @throws as `checkMark`
- */
-export async function fetchMark(
-  objects: Objects,
-  { clusterId, sequence }: Pick<BackupRecord, 'clusterId' | 'sequence'>,
-): Promise<Mark> {
-  const { title } = objects;
-  const record = await intactRecord(objects, sequence);
-  if (record?.clusterId === clusterId) return markOf(title, record);
-  const difference =
-    record === undefined
-      ? differenceBySequence(await newestSequence(objects), sequence)
-      : 'foreign';
-  throw destinationError(title, difference, { place: title, sequence });
 }
 
 /** What a shipper expects of its destination. */

@@ -7,7 +7,7 @@ import { begun, type Drafting, drafting } from '../../test/support/drafted-backu
 import { must } from '../base/assert.ts';
 import { errorCodeOf } from '../base/thrown.ts';
 import { recordName } from './format.ts';
-import { confirmedLoss, findLoss, isTooLongToList, seemsComplete } from './losses.ts';
+import { confirmedLoss, findLoss, seemsComplete } from './losses.ts';
 
 /** The newest recovery point is in record 3, and needs the entries of record 2. */
 async function threeRecords(): Promise<Drafting> {
@@ -58,13 +58,4 @@ test('a volume that goes away at any request has lost nothing', async () => {
     assert.equal(loss, count >= step ? 'BACKUP_STORE_FAILED' : undefined, `request ${step}`);
     for (const [name, bytes] of all) objects.set(name, bytes);
   }
-});
-
-test('more than 4,000 records that may not be merged are left to the sweep', async () => {
-  const { chain, script } = await threeRecords();
-  const isTooLong = (sequence: number): boolean =>
-    isTooLongToList(chain, { ...(chain.head ?? assert.fail()), sequence });
-  assert.equal(isTooLong(4_003), false);
-  script.mayMerge = false;
-  assert.deepEqual([4_002, 4_003].map(isTooLong), [false, true]);
 });

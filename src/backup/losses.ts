@@ -13,19 +13,6 @@ import { type Findings, noFindings, restorableTimes } from './restorable-times.t
 import { firstNeededSequence, missingObject, neededStateNames } from './retention.ts';
 
 /**
- * Listing more unmerged records than this takes so many requests that only the periodic retention
- * sweep does it.
- */
-const unmergedMax = 4_000;
-
-/**
- * Whether the newest recovery point needs too many unmerged records to list them at every check.
- */
-export function isTooLongToList({ origin }: Chain, head: Head): boolean {
-  return head.sequence - firstNeededSequence(head) > unmergedMax && !origin.mayMerge();
-}
-
-/**
  * A shortcut for the periodic check, by one listing of the whole destination. Separate listings are
  * the main cost of an idle backup. Returns whether the destination has every object that the newest
  * recovery point needs, and no record from a later shipper.
@@ -65,7 +52,7 @@ export async function reviewPastLoss(
   { objects, listed }: { readonly objects: Objects; readonly listed: Listed | undefined },
 ): Promise<void> {
   const nowMs = chain.origin.clock.monotonicMs();
-  if (chain.head === undefined || isTooLongToList(chain, chain.head)) return;
+  if (chain.head === undefined) return;
   if (listed !== undefined && loss.reason === undefined) {
     // After a failure or a loss, the cache must not be used again.
     const { findings } = loss;
@@ -97,7 +84,7 @@ export async function findLoss(
   objects: Objects = chain.objects,
 ): Promise<string | undefined> {
   const { head } = chain;
-  if (head === undefined || isTooLongToList(chain, head)) return undefined;
+  if (head === undefined) return undefined;
   const missing = await missingObject(objects, head);
   return missing && (await confirmedLoss(chain, missing, objects));
 }

@@ -74,8 +74,6 @@ export interface Origin {
   versions(signal: AbortSignal): Promise<ReadonlyMap<PartitionId, ServiceVersion>>;
   /** The position of partition 0, the system partition. */
   systemPosition(): Position;
-  /** Whether backup records may be merged: every node that may become the shipper can read them. */
-  mayMerge(): boolean;
   /** @returns `known` itself if nothing was committed since */
   takeCut(known: Cut | undefined, signal: AbortSignal): Promise<Cut>;
   /**

@@ -32,7 +32,6 @@ export async function runMaintenance(
   onMissing: (name: string) => void,
   ownKeepMs: number = chain.keepMs,
 ): Promise<void> {
-  const { origin } = chain;
   const { clock, signal } = chain.objects;
   const objects = withFewAttempts(chain);
   const merging = newMerging(objects, (error) => warn(chain, 'backup-not-merged', error));
@@ -81,8 +80,7 @@ export async function runMaintenance(
       await loggingFailure(chain, 'backup-not-swept', sweep(chain.head));
       isFloorNew = !wasFloorPending && chain.retentionFloor !== undefined;
     }
-    // An earlier release would treat merged records as lost.
-    if (origin.mayMerge()) await loggingFailure(chain, 'backup-not-merged', mergeOnce(chain.head));
+    await loggingFailure(chain, 'backup-not-merged', mergeOnce(chain.head));
   }
 }
 

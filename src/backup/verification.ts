@@ -8,7 +8,6 @@ import { isKommanderError, type KommanderError } from '../base/errors.ts';
 import { pause } from '../ports/pauses.ts';
 import type { Chain, Head } from './chain.ts';
 import { pieceName, recordName } from './format.ts';
-import { isTooLongToList } from './losses.ts';
 import { getObject, isDamage, type Objects, probeObject } from './objects.ts';
 import { RecordReader, wholeContent } from './record-reader.ts';
 import { firstNeededSequence, neededStateNames } from './retention.ts';
@@ -52,7 +51,7 @@ export async function keepVerifying(chain: Chain, reporting: Reporting): Promise
     pauseMs = 0;
     if (head === undefined) continue;
     const objects = withCostReports(withRetries(chain, reporting), (costMs) => (pauseMs += costMs));
-    const isIntact = await tryReads(chain, reporting, fullReads(chain, head, objects));
+    const isIntact = await tryReads(chain, reporting, fullReads(head, objects));
     pauseMs = Math.min(pauseMs, isIntact ? pauses.msMax : pauses.unfinishedMsMax);
   }
 }
@@ -86,10 +85,9 @@ function completeHead({ head, brokenPartitions, awaitedUploads }: Chain): Head |
 
 type Read = readonly [name: string, read: () => Promise<unknown>];
 
-function* fullReads(chain: Chain, head: Head, objects: Objects): Generator<Read, undefined> {
+function* fullReads(head: Head, objects: Objects): Generator<Read, undefined> {
   for (const name of neededStateNames(head))
     yield [name, () => getObject(objects, name, wholeContent)];
-  if (isTooLongToList(chain, head)) return;
   const reader = new RecordReader(objects);
   for (let sequence = firstNeededSequence(head); sequence <= head.sequence; sequence++)
     yield [recordName(sequence), () => reader.getEncoded(sequence)];

@@ -3,7 +3,7 @@
 // loading the node.
 
 import { type ChoiceRule, type IntegerRule, timerMsMax } from './option-table.ts';
-import { ownGeneration } from './release.ts';
+import { oldestGeneration, oldestVersion, ownGeneration } from './release.ts';
 
 /** The id of a node that was given none, by `openNode` and `kommander serve` alike. */
 export const developmentId = 'local';
@@ -56,7 +56,12 @@ export const servedRows: Readonly<ServedRows> = {
   },
   sessionMs: { min: 100, max: timerMsMax, byDefault: 300_000 },
   sessionsMax: { min: 1, max: 1_000_000, byDefault: 1_000_000 },
-  holdGeneration: { min: 1, max: ownGeneration, byDefault: ownGeneration },
+  holdGeneration: {
+    min: oldestGeneration,
+    max: ownGeneration,
+    byDefault: ownGeneration,
+    advice: `a downgrade is possible only to ${oldestVersion}, so give ${oldestGeneration} to keep that possible, or leave the option out`,
+  },
   checkpointBytes: { min: 0, max: 1_099_511_627_776, byDefault: 67_108_864 },
   snapshotsFrom: { choices: ['leader', 'followers'], byDefault: 'leader' },
   memoryBytesMax: { min: 0, max: 1_099_511_627_776, byDefault: 0 },

@@ -14,6 +14,8 @@ export interface IntegerRule {
   readonly max: number;
   /** A further minimum: an option of an earlier row, or a multiple of that option. */
   readonly atLeast?: { readonly option: string; readonly times?: number };
+  /** What to do about a value that is refused, where the range does not tell. */
+  readonly advice?: string;
 }
 
 /** One of a few values. */
@@ -174,7 +176,9 @@ function rowOf(
 
 function checkValue(name: string, row: OptionRow, value: unknown, scope: OptionScope): void {
   if (value !== undefined && isValid(row, value, `${scope.prefix ?? ''}${name}`)) return;
-  throw refusal(name, scope, `is ${shownValue(value, row)}; expected ${expectedText(row)}`);
+  const advice = 'min' in row && row.advice !== undefined ? `; ${row.advice}` : '';
+  const expected = `expected ${expectedText(row)}${advice}`;
+  throw refusal(name, scope, `is ${shownValue(value, row)}; ${expected}`);
 }
 
 export function isValid(rule: Rule, value: unknown, option: string): boolean {

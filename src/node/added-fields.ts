@@ -4,7 +4,7 @@
 // The states cannot decide this: a command may have deleted a field, and a replica that replays its
 // log gets the field while its peers lack it. So the node stores the fields of each version in its
 // metadata, and compares them before it writes anything. Only where that record is silent, as
-// after a restore or an upgrade from release 0.12.0, do the node's own snapshots decide.
+// after a restore or in a store from before that record, do the node's own snapshots decide.
 
 import { type Codec, decode, encode, list, record, text } from '../base/codec.ts';
 import { invalidOption } from '../base/errors.ts';

@@ -1,7 +1,8 @@
 // Dispatches what arrives from peers. A frame is one peer's batch of items: Raft messages for any
 // partition, RPCs (`call`) and their responses, node-to-node heartbeats (`pulse`), and gossip about
 // the cluster (`genesis`). An invalid item does not affect the others in its frame. Before the
-// cluster is formed, and from peers with an unknown data directory, only gossip is accepted.
+// cluster is formed, and from peers with an unknown data directory or an unknown or too old
+// release, only gossip is accepted.
 
 import { MalformedBytesError } from '../base/bytes.ts';
 import { KommanderError } from '../base/errors.ts';
@@ -22,6 +23,7 @@ import {
   handleCall,
   handleCallResponse,
   isConnected,
+  isGossipOnly,
   noteHeard,
   tryNoteConnected,
 } from './peers/index.ts';
@@ -72,6 +74,7 @@ function receiveItem(layers: Layers, from: NodeId, item: Exclude<FrameItem, Gene
   // An earlier item of the frame may have removed the peer, or shown that it has lost its log.
   const peer = layers.peers.table.get(from);
   if (peer === undefined || peer.unknownDirectory !== undefined) return;
+  if (isGossipOnly(layers.peers, from)) return;
   if (item.kind === 'call') void handleCall(layers.peers, from, item);
   else if (item.kind === 'callResponse') handleCallResponse(layers.peers, from, item);
   else if (item.kind === 'pulse') handlePulse(layers.replicas, from, item);
@@ -93,7 +96,10 @@ export function noteRefused(layers: Layers, peer: NodeId, error: KommanderError)
   if (error.code === 'NODE_COPIED') void stopAsCopy(layers, peer, error);
 }
 
-/** An earlier release takes a node of another cluster with the same id for a copy too. */
+/**
+ * A stray node of another cluster with the same id must not stop this one. It takes this node for a
+ * copy if its release is too old to compare directories.
+ */
 async function stopAsCopy(layers: Layers, peer: NodeId, error: KommanderError): Promise<void> {
   const endpoint = layers.peers.table.get(peer)?.endpoint;
   if (endpoint !== undefined && (await isTwinAt(layers.control, endpoint))) return;

@@ -86,7 +86,7 @@ export const stopNotesCodec: Codec<readonly StopNote[]> = list(
 export interface Replays {
   /**
    * The runtime of the last start, or of the cluster from which the store was restored. Undefined
-   * for a new store, and for one of an earlier release.
+   * for a new store, and for one whose metadata has no runtime.
    */
   readonly lastRuntime: string | undefined;
   /** By the names of their snapshots. */

@@ -2,11 +2,12 @@
 
 import { hashOfKey } from '../cluster/hash-ranges.ts';
 import { machineField, partitionIdsOf } from '../cluster/partition-map.ts';
+import type { NodeId } from '../ports/transport.ts';
 import { emptyConfState } from '../raft/types.ts';
 import { backupStatus } from './api/index.ts';
 import { partitionRolesOf, shownMember } from './control/index.ts';
 import type { Layers } from './layers.ts';
-import { isConnected, otherDirectoryOf } from './peers/index.ts';
+import { isConnected, isTooOld, otherDirectoryOf } from './peers/index.ts';
 import type { Partition } from './replica/index.ts';
 import {
   hasReplica,
@@ -50,7 +51,7 @@ export function statusOf(layers: Layers, page?: StatusOptions): NodeStatus {
         member.nodeId === nodeId
           ? layers.control.gossip.endpoint
           : (layers.peers.table.get(member.nodeId)?.endpoint ?? member.endpoint),
-      reachable: member.nodeId === nodeId || isConnected(layers.peers, member.nodeId),
+      reachable: member.nodeId === nodeId || isReachable(layers, member.nodeId),
       replicaId: layers.peers.replicaIds.get(member.nodeId) ?? member.replicaId,
       directoryId: directoryIdOf(layers, member.nodeId),
       refused:
@@ -133,4 +134,9 @@ function versionField(partition: Partition): Pick<PartitionStatus, 'machineVersi
   const isShown =
     version > 0 && hasReplica(partition) && !(isPlain && (isOnDemand || newestVersion === 1));
   return isShown ? { machineVersion: version } : {};
+}
+
+/** A peer that is too old has a connection, but nothing except gossip passes over it. */
+function isReachable({ peers }: Layers, nodeId: NodeId): boolean {
+  return isConnected(peers, nodeId) && !isTooOld(peers.table.get(nodeId));
 }

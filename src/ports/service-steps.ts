@@ -44,21 +44,14 @@ export interface Agenda {
   readonly isOnDemand?: boolean;
   /**
    * Whether the code of all versions comes with Kommander's release, and no migration can fail.
-   * Then a switch does not wait for a member that is down, if its release is known.
+   * Then a switch does not wait for a member that is down.
    */
   readonly isBuiltIn?: boolean;
   /** Whether the machine reports findings and gauges of its own. */
   readonly hasHealth?: boolean;
   /** Only a service of `defineMachine` with a name has it, and may have messages to relay. */
   readonly hasName?: boolean;
-  /** Only a service of `defineMachine` has it, once rows have been imported. */
-  readonly hasImports?: boolean;
-  /** Like `hasImports`, once imported rows have referred to each other. */
-  readonly hasImportCycles?: boolean;
-  /**
-   * Marks the built-in workflow service. Once that is in version 2, the cluster cannot be
-   * downgraded to a release of generation 7.
-   */
+  /** Marks the built-in workflow service. */
   readonly isWorkflows?: boolean;
   /**
    * When the first timer is due, in milliseconds since 1970; 0 if the log's time has reached it.
@@ -71,9 +64,7 @@ export interface Agenda {
   readonly correctedBeforeMs: number;
   /** Only a service of `defineMachine` has it, if it may have events. */
   readonly journal?: JournalStage;
-  /** Only a service of `defineMachine` has it, once its journal is trimmed by sweeps. */
-  readonly _hasSweeps?: boolean;
-  /** Likewise, while its leader should append the step `sweep`. */
+  /** Only a service of `defineMachine` has it, while its leader should append the step `sweep`. */
   readonly _isSweepWanted?: boolean;
   /** Likewise, once it has applied the step `guard`. */
   readonly _guardsConsumers?: boolean;

@@ -14,7 +14,6 @@ import { must } from '../../src/base/assert.ts';
 import { encode } from '../../src/base/codec.ts';
 import { seededRandom } from '../../src/base/random.ts';
 import { checkBackup } from '../../src/offline/backup/restorable-times.ts';
-import { opened, write } from '../support/backups.ts';
 import { type MemoryStore, memoryStore } from '../support/memory-store.ts';
 import {
   newScript,
@@ -306,42 +305,6 @@ test('a shipper logs once that it has found a bundle damaged', async (t) => {
   await script.clock.run(4 * mergeLimits.graceMs);
   assert.equal(shapeOf(store), '1-12 13-16 13 14 15 16 17 18 19 20 21');
   assert.deepEqual(script.told, ['backup-not-merged']);
-});
-
-test('nothing is merged while an earlier release may ship', async (t) => {
-  lowerLimits(t);
-  const { script, store } = await unmerged(21);
-  using shipper = await scriptedShipper(script, store);
-  script.mayMerge = false;
-  shipper.keepUp();
-  await script.clock.run(3 * mergeLimits.graceMs);
-  assert.match(shapeOf(store), /^1 2 3 /);
-  script.mayMerge = true;
-  await script.clock.run(3 * mergeLimits.graceMs);
-  assert.equal(shapeOf(store), merged);
-});
-
-test('a cluster merges only when no node is held to an earlier release (slow)', async (t) => {
-  lowerLimits(t, { graceMs: 1_000 });
-  const to = memoryStore();
-  const settings = { tickMs: 100, electionTicks: 5, backup: { to } };
-  await using cluster = await opened({ nodes: 2, settings });
-  await cluster.close('b');
-  await cluster.open('b', { holdGeneration: 7 });
-  const writeSome = async (): Promise<void> => {
-    for (let count = 0; count < 8; count++) {
-      await write(cluster, 'x');
-      await cluster.run(1_000);
-    }
-  };
-  await writeSome();
-  assert.doesNotMatch(shapeOf(to), /-/);
-  await cluster.close('b');
-  await cluster.open('b');
-  await writeSome();
-  assert.match(shapeOf(to), /^1-/);
-  assert.ok(!to.objects.has(recordName(1)));
-  assert.deepEqual((await checkBackup({ from: to })).problems, []);
 });
 
 test('a backup that is put into the place at any step is not touched (slow)', async (t) => {

@@ -18,7 +18,6 @@ import { sqlite } from '../../src/sqlite/index.ts';
 import { type Outcome, runCommand } from '../support/command-line.ts';
 import { portCluster, portTokens, type RealNodes } from '../support/real-nodes.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
-import { until } from '../support/until.ts';
 
 /** Nothing in this table keeps a row from being there twice. */
 const visits = defineMachine({
@@ -259,12 +258,6 @@ test('rows that refer to each other are imported together, across the ends of ba
   const sql = 'SELECT count(*), count(manager) FROM staff WHERE id >= 9999';
   assert.deepEqual(await node().service(company).get(sql), [3_001, 3_000]);
   assert.equal((await node().verify()).outcome, 'equal');
-  // The leader notes it at its next tick.
-  const isUsed = async (nodeId: string): Promise<boolean> =>
-    (await cluster.node(nodeId).upgradeStatus()).features.some(
-      ({ name, state }) => name === 'importCycles' && state === 'inUse',
-    );
-  await until(async () => (await isUsed('a')) || isUsed('b'), 20);
 });
 
 test('a cycle that is too large, a refused row of a cycle and an orphan are named', async (t) => {
@@ -286,14 +279,6 @@ test('a cycle that is too large, a refused row of a cycle and an orphan are name
   assert.match((await run(twice)).stderr, /line 3: UNIQUE.*of its cycle \(4\)\. 1 of 3 rows/);
   const orphan = await companyFile(t, 'staff', ['id,manager', '-5,-6']);
   assert.match((await run(orphan)).stderr, /line 2: FOREIGN KEY.*import that table first/);
-});
-
-test('only a cycle is refused while a node is held to 0.5.0', async (t) => {
-  await using held = await portCluster({ a: { machines: { company }, holdGeneration: 8 } });
-  const chain = await companyFile(t, 'staff', ['id,manager', '2,1', '1,']);
-  assert.equal((await run(chain, held.url('a'))).code, 0);
-  const cycle = await companyFile(t, 'staff', ['id,manager', '3,4', '4,3']);
-  assert.match((await run(cycle, held.url('a'))).stderr, /each other cannot be.*UPGRADE_NEEDED/);
 });
 
 test('rows that lack different columns share a batch, and each gets its own defaults', async (t) => {
@@ -404,13 +389,6 @@ test('the options of an import say what is missing', async (t) => {
     [[...words, '--skip-existing'], /needs a primary key/],
   ] as const)
     assert.match((await run(given)).stderr, advice);
-});
-
-test('no rows are imported while a node is held to an earlier release', async (t) => {
-  await using held = await portCluster({ a: { machines: { visits }, holdGeneration: 7 } });
-  const { words } = await fileOf(t, numbersOf(1));
-  assert.match((await run(words, held.url('a'))).stderr, /cannot be imported.*UPGRADE_NEEDED/);
-  assert.deepEqual(await held.node('a').service(visits).numbers(), []);
 });
 
 test('a partition forgets the import that it has not seen for longest', () => {

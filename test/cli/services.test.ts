@@ -512,16 +512,6 @@ test('call names what there is, and inspect prints the entries of a key', async 
   await refused(/more than 100000 values/, 'inspect', 'carts', 'full');
 });
 
-test('rows are not changed while a node is held to an earlier release', async () => {
-  await using held = await portCluster({ a: { machines: { shop }, holdGeneration: 6 } });
-  const words = write(`insert into shows (id) values ('a')`, 1);
-  assert.match((await run(words, held.url('a'))).stderr, /nothing was changed.*UPGRADE_NEEDED/);
-  assert.equal(
-    (await run(['sql', 'shop', 'select count(*) n from shows'], held.url('a'))).stdout,
-    'n\n0\n',
-  );
-});
-
 test('a node in a worker thread reads and changes rows, and closes within a statement', async () => {
   await using own = await portCluster({ a: { machines: { shop }, worker: true } });
   const url = own.url('a');

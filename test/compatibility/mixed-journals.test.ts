@@ -1,5 +1,5 @@
-// Nodes of release 0.11.0 and of today keep equal journals side by side, although a consumer fails
-// and the journal is full. The present rules of trimming begin when the last node is upgraded.
+// Nodes of the last release and of today keep equal journals side by side, although a consumer fails
+// and the journal is full. Consumers are guarded by default only when the last node is upgraded.
 // Slow: it loads a second release.
 
 import assert from 'node:assert/strict';
@@ -16,12 +16,11 @@ import { freePorts } from '../support/ports.ts';
 import { linkPackages, unpackCommit } from '../support/release-files.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
+import { lastRelease } from './upgrades/releases.ts';
 
 type Store = (typeof stores)[number];
 type Release = Awaited<ReturnType<typeof loadRelease>>;
 
-/** The commit of release 0.11.0. */
-const lastWithoutSweeps = 'f83039b';
 const wait = { timeoutMs: 60_000 };
 
 async function loadRelease(directory: string, store: Store) {
@@ -49,14 +48,12 @@ async function loadRelease(directory: string, store: Store) {
 
 /**
  * Lets a consumer fail at one key while twice the journal's size passes, and compares the replicas.
- * @param onHeld called when the consumer holds a fifth of the journal
  * @returns whether it has lost that key's event
  */
 async function isOvertaken(
   node: KommanderNode,
   { service }: Release,
   consumer: string,
-  onHeld?: () => Promise<unknown>,
 ): Promise<boolean | undefined> {
   const { say } = node.service(service);
   const ending = new AbortController();
@@ -80,7 +77,6 @@ async function isOvertaken(
     const wantedCount = seenCount + 10;
     await Promise.all(Array.from({ length: 10 }, () => say('other', wait)));
     await until('the consumer keeps up', () => hasEnded || seenCount >= wantedCount);
-    if (round === 0) await onHeld?.();
   }
   ending.abort();
   await consuming;
@@ -105,21 +101,21 @@ async function upgrade(t: TestContext, files: string, store: Store): Promise<voi
   const [node] = await Promise.all([start('a', present), start('b', released)]);
   const wayBack = async (): Promise<number> => (await node.upgradeStatus()).wayBack.generation;
   await node.service(present.service).say('first', wait);
+  const partitionId = node.partitionOf('', present.service);
   for (const leader of ['a', 'b']) {
-    await node.transferLeadership(node.partitionOf('', present.service), leader, wait);
-    assert.equal(await isOvertaken(node, present, `led-by-${leader}`), true);
+    await node.transferLeadership(partitionId, leader, wait);
+    assert.equal(await isOvertaken(node, present, `led-by-${leader}`), false);
   }
-  assert.ok((await wayBack()) <= 13);
+  assert.equal(await wayBack(), 14);
 
   await start('b', present);
-  const sweeping = () => until('the journal sweeps', async () => (await wayBack()) >= 14);
-  assert.equal(await isOvertaken(node, present, 'upgraded', sweeping), false);
+  await until('the consumers are guarded', async () => (await wayBack()) === 15);
 }
 
-test('nodes of release 0.11.0 and of today keep equal journals, and sweep once all are upgraded (slow)', async (t) => {
+test('nodes of the last release and of today keep equal journals (slow)', async (t) => {
   const files = join(temporaryDirectory(t), 'released');
   mkdirSync(files);
-  unpackCommit(lastWithoutSweeps, files);
-  linkPackages(lastWithoutSweeps, files);
+  unpackCommit(lastRelease, files);
+  linkPackages(lastRelease, files);
   for (const store of stores) await t.test(`in ${store}`, (inner) => upgrade(inner, files, store));
 });

@@ -14,14 +14,14 @@ import { freePorts } from '../support/ports.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 import { patient } from './upgrades/openings.ts';
-import { checkOut, releases } from './upgrades/releases.ts';
+import { checkOut, lastRelease } from './upgrades/releases.ts';
 
 const nodeIds = ['new1', 'old1', 'new2', 'old2'];
 
 for (const transport of ['sockets', 'REST']) {
   test(`each release replaces voters under the leader of each, and no write is lost: ${transport}`, async (t) => {
     const directory = temporaryDirectory(t);
-    const released = join(checkOut(directory, [...releases.keys()].at(-1)), '../../..');
+    const released = join(checkOut(directory, lastRelease), '../../..');
     const ports = await freePorts(nodeIds.length);
     const members = Object.fromEntries(nodeIds.map((id, at) => [id, `127.0.0.1:${ports[at]}`]));
     const open = async (nodeId: string) => {

@@ -1,5 +1,5 @@
-// Replicas of this version and of release 0.10.0 stay equal through splits and merges, during each
-// of which a process is killed. That release moves session tables, timers and rows in other ways.
+// Replicas of this version and of the last release stay equal through splits and merges, during each
+// of which a process is killed.
 // Slow: it loads a release from the history of the repository, and runs three processes.
 
 import assert from 'node:assert/strict';
@@ -14,8 +14,8 @@ import { linkPackages, unpackCommit } from '../support/release-files.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 import type { Orders } from './upgrades/range-node.ts';
+import { lastRelease } from './upgrades/releases.ts';
 
-const commit = '91011f5';
 const nodeIds = ['a', 'b', 'c'];
 /** Many sessions change the way of a split only in memory. SQLite needs a few batches of rows. */
 const keyCounts = { memory: usualThresholds.quickSessionsMax + 500, database: 1_200 };
@@ -34,8 +34,8 @@ for (const name of ['memory', 'database'] as const)
     const directory = temporaryDirectory(t);
     const released = join(directory, 'released');
     mkdirSync(released);
-    unpackCommit(commit, released);
-    linkPackages(commit, released);
+    unpackCommit(lastRelease, released);
+    linkPackages(lastRelease, released);
     const members = JSON.stringify(await freeMembers(nodeIds));
     const flagsOf = (nodeId: string, from: string) => [
       from,

@@ -1,5 +1,4 @@
-// Nodes of release 0.11.0 and of today run workflows and queues side by side with equal states. The
-// later versions of both machines come when the last node is upgraded.
+// Nodes of the last release and of today run workflows and queues side by side with equal states.
 // Slow: it loads a second release.
 
 import assert from 'node:assert/strict';
@@ -16,11 +15,10 @@ import { freePorts } from '../support/ports.ts';
 import { linkPackages, unpackCommit } from '../support/release-files.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
+import { lastRelease } from './upgrades/releases.ts';
 
 type Release = typeof library & typeof recipes & typeof workflows;
 
-/** The commit of release 0.11.0. */
-const lastWithVersion5 = 'f83039b';
 const wait = { timeoutMs: 60_000 };
 const heapLimitBytes = 1_000_000_000;
 
@@ -30,14 +28,14 @@ async function loadRelease(directory: string): Promise<Release> {
   return Object.assign({}, ...((await Promise.all(modules)) as object[])) as Release;
 }
 
-test('workflows and queues keep their versions beside release 0.11.0, and switch after it (slow)', async (t) => {
+test('workflows and queues run beside the last release, and after its upgrade (slow)', async (t) => {
   const nodes = new Map<string, library.KommanderNode>();
   t.after(() => Promise.all([...nodes.values()].map((node) => node.close())));
   const directory = temporaryDirectory(t);
   const files = join(directory, 'released');
   mkdirSync(files);
-  unpackCommit(lastWithVersion5, files);
-  linkPackages(lastWithVersion5, files);
+  unpackCommit(lastRelease, files);
+  linkPackages(lastRelease, files);
   const [released, present] = [await loadRelease(files), await loadRelease(root)];
   const [portA, portB] = await freePorts(2);
   const members = { a: `127.0.0.1:${portA}`, b: `127.0.0.1:${portB}` };
@@ -80,7 +78,7 @@ test('workflows and queues keep their versions beside release 0.11.0, and switch
     for (const id of node.partitionIds()) await node.transferLeadership(id, leader, wait);
     await deploy();
   }
-  assert.deepEqual(versions(), [2, 5]);
+  assert.deepEqual(versions(), [4, 6]);
   for (const id of node.partitionIds().slice(1))
     assert.equal((await node.verify(id, wait)).outcome, 'equal');
 
@@ -101,8 +99,6 @@ test('workflows and queues keep their versions beside release 0.11.0, and switch
   }
 
   await start('b', present);
-  queue.work(() => new Promise(() => {}), { concurrency: 3, attempts: 100 });
-  await until('both have switched', () => versions().join() === '4,6');
   assert.equal(await flows.run(idle, undefined, wait), 1);
   await flows.close({ timeoutMs: 0 });
   await node.close();

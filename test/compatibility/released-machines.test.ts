@@ -1,4 +1,4 @@
-// A machine with `apply` that nodes of release 0.2.0 run becomes version 1 of a service. The
+// A machine with `apply` whose log release 0.2.0 has written becomes version 1 of a service. The
 // upgraded nodes have a thread of their own, so this is also the switch with the option `worker`.
 // Slow: it loads a second release.
 
@@ -17,6 +17,7 @@ import { freePorts } from '../support/ports.ts';
 import { linkPackages, unpackCommit } from '../support/release-files.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { sized } from '../support/test-size.ts';
+import { until } from '../support/until.ts';
 
 type Exports = typeof library & typeof stores & typeof transports & typeof discoveries;
 
@@ -38,7 +39,7 @@ const next = defineMachine({
 });
 
 test(
-  'a machine of release 0.2.0 runs beside its second version, which it blocks until it is upgraded',
+  'a node of release 0.2.0 is cut off, and its machine switches to its second version once all are upgraded',
   sized({ skip: 'it loads a second release: npm run soak' }, {}),
   async (t) => {
     const nodes = new Map<string, KommanderNode>();
@@ -71,21 +72,12 @@ test(
     const [, oldB] = await Promise.all([start('a', released), start('b', released)]);
     assert.equal(await oldB.add(1), 1);
     const a = await start('a', root);
-    assert.equal(await a.add(2), 3);
-    assert.equal(await oldB.add(0), 3);
-    await assert.rejects(a.node.service(next).total(undefined, wait), {
-      code: 'MACHINE_VERSION',
-      message: /"b" runs a release of Kommander without versions/,
-    });
+    await until('a names b', async () =>
+      (await a.node.explain()).findings.some(({ cause }) => cause === 'upgrade-needed'),
+    );
     const b = await start('b', root);
-    assert.equal(await b.node.service(next).total(undefined, wait), 300);
-    assert.equal(await a.add(1), 301);
+    assert.equal(await b.node.service(next).total(undefined, wait), 100);
+    assert.equal(await a.add(1), 101);
     assert.equal((await a.node.verify(1, wait)).outcome, 'equal');
-
-    await assert.rejects(start('b', released), (error: Error) => {
-      t.diagnostic(error.message);
-      return true;
-    });
-    assert.equal(await (await start('b', root)).add(1), 302);
   },
 );

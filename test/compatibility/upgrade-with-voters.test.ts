@@ -1,6 +1,6 @@
-// The steps of docs/operate/upgrade.md for the releases that can lose writes while members change,
-// on five real nodes under load: no member changes until the last node is upgraded.
-// Slow: two rounds of restarts of real processes.
+// A rolling upgrade from the last release, on five real nodes under load, whose members change by
+// themselves meanwhile.
+// Slow: restarts of real processes.
 
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
@@ -10,7 +10,7 @@ import { allReady } from '../support/ready.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 import { assertStored, beginLoad } from './upgrades/load.ts';
-import { checkOut } from './upgrades/releases.ts';
+import { checkOut, lastRelease } from './upgrades/releases.ts';
 
 const nodeIds = ['a', 'b', 'c', 'd', 'e'];
 const withVoters = ['--voters', '3'];
@@ -32,47 +32,25 @@ function awaitThreeVoters(node: NodeProcess): Promise<void> {
   return until('each partition has three voters', hasThree, 500);
 }
 
-for (const { commit, before = [], after = [] } of [
-  { commit: '7c0c24c', after: withVoters },
-  { commit: 'ead77db', after: withBalancer },
-  { commit: 'ead77db', before: withVoters },
-  { commit: 'ead77db', before: withBalancer },
-]) {
-  const use = before.length > 0 ? `keeps ${before[0]}` : `then gets ${after[0]}`;
-  test(`a cluster of ${commit} is upgraded in place, and ${use}`, async (t) => {
+for (const flags of [withVoters, withBalancer]) {
+  test(`a cluster of the last release with ${flags[0]} is upgraded in place`, async (t) => {
     const directory = temporaryDirectory(t);
-    const [earlier, present] = [checkOut(directory, commit), checkOut(directory)];
+    const [earlier, present] = [checkOut(directory, lastRelease), checkOut(directory)];
     const directoryOf = (nodeId: string) => join(directory, nodeId);
-    const nodes = [
-      ...(await openProcesses(t, nodeIds, { flags: before, entry: earlier, directoryOf })),
-    ];
+    const nodes = [...(await openProcesses(t, nodeIds, { flags, entry: earlier, directoryOf }))];
     const [first] = nodes as [NodeProcess];
-    if (before.length > 0) await awaitThreeVoters(first);
-    const voters = await votersOf(first);
+    await awaitThreeVoters(first);
     const urls = nodes.map(({ url }) => url);
-    const load = beginLoad(urls, { writers: 2, thinkMs: 100, wantsSessions: true });
+    const load = beginLoad(urls, { writers: 2, thinkMs: 100 });
     t.after(() => load.end());
 
-    async function restartEach(more: readonly string[]): Promise<void> {
-      const inTurn = [...nodes.entries()].sort(
-        ([, a], [, b]) => Number(a.hasEnded) - Number(b.hasEnded),
-      );
-      for (const [at, node] of inTurn) {
-        await allReady(nodes.filter(({ hasEnded }) => !hasEnded));
-        if (!node.hasEnded) assert.equal(await node.end('SIGTERM'), 0);
-        const flags = [...node.flags.slice(4), ...more];
-        const http = new URL(node.url).host;
-        nodes[at] = serveProcess(node.nodeId, http, flags, { t, entry: present });
-      }
+    for (const [at, node] of nodes.entries()) {
       await allReady(nodes);
+      assert.equal(await node.end('SIGTERM'), 0);
+      const http = new URL(node.url).host;
+      nodes[at] = serveProcess(node.nodeId, http, node.flags.slice(4), { t, entry: present });
     }
-
-    // A voter that stops would give its vote to a standby.
-    for (const node of before === withVoters ? nodes : [])
-      if (!voters[0]?.includes(node.nodeId)) assert.equal(await node.end('SIGTERM'), 0);
-    await restartEach([]);
-    assert.deepEqual(await votersOf(first), voters);
-    if (after.length > 0) await restartEach(after);
+    await allReady(nodes);
     await awaitThreeVoters(first);
     await load.end();
     assert.ok(load.acknowledged.length > 0);

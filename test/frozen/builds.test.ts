@@ -389,21 +389,6 @@ test('a folder that calls every build its first does not change the code of a ve
   assert.equal((await shop.cluster.node().verify()).outcome, 'equal');
 });
 
-test('with holdGeneration the first build runs unrecorded, and a later one waits', async () => {
-  const builds = new TestBuilds();
-  const [first, next] = ['old', 'next'].map((it) => builds.add(it, counting(it))) as [
-    string,
-    string,
-  ];
-  await using shop = await Shop.open(builds.image(next, { first }), { holdGeneration: 8 });
-  assert.deepEqual(await shop.at().add?.(), [1, 'old', 'old']);
-  assert.match((await shop.status()).why, /^holdGeneration/);
-  const { features } = await shop.cluster.node().upgradeStatus();
-  assert.equal(features.find(({ name }) => name === 'builds')?.state, 'heldBack');
-  await shop.deploy(builds.image(next, { first }), { holdGeneration: undefined });
-  assert.deepEqual(await shop.at().add?.(), [2, 'next', 'next']);
-});
-
 test('a node loads only the builds that it runs, and deletes those that it no longer needs', async () => {
   const builds = new TestBuilds();
   const kept = new Map<string, string>();

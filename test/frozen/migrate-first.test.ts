@@ -3,11 +3,7 @@
 // Slow: its nodes have directories and ports, and restart in real time.
 
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
 import { cpSync, rmSync } from 'node:fs';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
-import { json } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import { migrationsBytesMax } from '../../src/http/limits.ts';
 import { sqlDriver } from '../../src/sqlite/index.ts';
@@ -193,27 +189,4 @@ test('migrate skips a new service, and drops a column that is declared unused', 
   assert.match(said, /^desk is skipped: .*\nshop has run 3\.sql/);
   assert.deepEqual(await rows(b, 'SELECT * FROM users'), [{ id: 'ada' }]);
   await b.finding('index-missing', /by_id/);
-});
-
-test('migrate works with a node of 0.7.0, which refuses the later fields', async (t) => {
-  const error = {
-    code: 'INVALID_ARGUMENT',
-    message: 'other fields',
-    retryable: false,
-    mayHaveCommitted: false,
-    details: { argument: 'body' },
-  };
-  const server = createServer((request, response) => {
-    if (request.url === '/healthz') return void response.end();
-    void json(request).then((body) => {
-      const isKnown = Object.keys(body as object).join() === 'service,migrations,keys';
-      response.writeHead(isKnown ? 200 : 400, { 'content-type': 'application/json' });
-      response.end(JSON.stringify(isKnown ? { isDone: true, dueFiles: ['1.sql'] } : error));
-    });
-  }).listen(0, '127.0.0.1');
-  t.after(() => server.close().closeAllConnections());
-  await once(server, 'listening');
-  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  const words = ['migrate', (await frozenProject(t)).path('shop.versions'), '--url', url];
-  assert.match(succeeded(await runCommand(words, { KOMMANDER_UNUSED: 'a' })), /has run 1\.sql/);
 });

@@ -29,7 +29,7 @@ import { doubtsCodec } from '../../src/node/replica/divergence/stored-divergence
 import { pageTopic } from '../../src/node/replica/feed/log-pages.ts';
 import { strandedTopic } from '../../src/node/replica/index.ts';
 import { progressTopic } from '../../src/node/replica/lag/surveys.ts';
-import { noticeTopic, shortageTopic } from '../../src/node/replica/memory/memory-usage.ts';
+import { noticeTopic } from '../../src/node/replica/memory/memory-usage.ts';
 import { demandTopic } from '../../src/node/replica/services/steps/demands.ts';
 import { agesCodec } from '../../src/node/replica/sessions/ages.ts';
 import { noticesCodec } from '../../src/node/replica/sleep/pulses.ts';
@@ -276,9 +276,6 @@ export const mapDecoders: readonly Decoder[] = [
   ]),
   described('progress', progressTopic.response, [
     { appliedIndexes: [0, 7], canStore: true, hasLastingLag: false },
-  ]),
-  described('shortage', shortageTopic.request, [
-    { limit: 'heap', limitBytes: 9, partitionIds: [1, 2], firstNewId: 3 },
   ]),
   described('memory-notice', noticeTopic.request, [
     { limit: 'quota', limitBytes: 9, partitionIds: [1, 2], firstNewId: 3, hasReserve: true },

@@ -34,11 +34,9 @@ test('a partition switches at its first extended command, and stays so through s
   await cluster.writeAll([key], 'plain');
   await cluster.run(5_000);
   assert.deepEqual(versionsOn(cluster, 'b'), [undefined, undefined]);
-  assert.ok(!(await cluster.drive(node.upgradeStatus())).wayBack.endedBy.includes('services'));
   await putAll(cluster, [key]);
   await cluster.run(100);
   assert.deepEqual(versionsOn(cluster, 'b'), [undefined, 2]);
-  assert.ok((await cluster.drive(node.upgradeStatus())).wayBack.endedBy.includes('services'));
   await cluster.drive(node.splitPartition(2));
   await cluster.drive(node.mergePartitions(1, 2));
   for (const id of [1, 3]) await cluster.drive(node.checkpoint(id));
@@ -54,13 +52,6 @@ test('the first extended command does not wait for a node that has crashed (slow
   await putAll(cluster, ['a']);
   await cluster.start('c');
   assert.deepEqual(versionsOn(cluster, 'c'), [2]);
-});
-
-test('while a node keeps a downgrade possible, an extended command is refused, and says why', async () => {
-  await using cluster = await watchCluster({ partitions: 1, settings: { holdGeneration: 5 } });
-  const refusal = { code: 'UPGRADE_NEEDED', message: /without --hold-generation/ };
-  await assert.rejects(putAll(cluster, ['a']), refusal);
-  assert.deepEqual(versionsOn(cluster, 'a'), [undefined]);
 });
 
 test('golden bytes: a transaction and the delete of a range', () => {

@@ -219,23 +219,15 @@ recipeTest('a worker that cannot take a suspect leaves it to one that can', asyn
   assert.equal((await queue.counts()).taken, 2);
 });
 
-for (const holdGeneration of [13, 14])
-  recipeTest(
-    `with holdGeneration ${holdGeneration}, waiting suspects ${holdGeneration === 13 ? 'change no version' : 'migrate the partition'}`,
-    async ({ a, open, sleep, cluster }) => {
-      const queue = a.queue('q', { leaseMs: 1_000 });
-      await Promise.all([1, 2, 3, 4].map((value) => queue.push(value)));
-      for (let count = 0; count < 2; count++) await dieWithJobs({ sleep, cluster, open }, 4, 10);
-      assert.deepEqual(versionsOf(cluster), [2, 2, 2]);
-      queue.work(never, { concurrency: 4 });
-      await sleep(8_000);
-      const [version, taken] = holdGeneration === 13 ? [2, 1] : [4, 4];
-      assert.deepEqual(versionsOf(cluster), [version, version, version]);
-      assert.equal((await queue.counts()).taken, taken);
-      const { findings } = await cluster.node('a').explain();
-      assert.ok(findings.every(({ cause }) => cause !== 'version-held-back'));
-      const { wayBack } = await cluster.node('a').upgradeStatus();
-      assert.equal(wayBack.generation, holdGeneration === 13 ? 6 : 14);
-    },
-    { settings: { holdGeneration } },
-  );
+recipeTest('waiting suspects migrate the partition', async ({ a, open, sleep, cluster }) => {
+  const queue = a.queue('q', { leaseMs: 1_000 });
+  await Promise.all([1, 2, 3, 4].map((value) => queue.push(value)));
+  for (let count = 0; count < 2; count++) await dieWithJobs({ sleep, cluster, open }, 4, 10);
+  assert.deepEqual(versionsOf(cluster), [2, 2, 2]);
+  queue.work(never, { concurrency: 4 });
+  await sleep(8_000);
+  assert.deepEqual(versionsOf(cluster), [4, 4, 4]);
+  assert.equal((await queue.counts()).taken, 4);
+  const { findings } = await cluster.node('a').explain();
+  assert.ok(findings.every(({ cause }) => cause !== 'version-held-back'));
+});

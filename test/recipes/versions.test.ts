@@ -20,7 +20,7 @@ for (const [option, settings] of Object.entries({
   stateMachine: { stateMachine: recipeMachine },
   machines: { machines: { recipes: recipeMachine } },
 })) {
-  test(`with ${option}, the recipes keep the way back until a caller needs version 2 (slow)`, async () => {
+  test(`with ${option}, the recipes stay in version 1 until a caller needs version 2 (slow)`, async () => {
     await using cluster = nodeCluster({ settings });
     await cluster.openAll();
     const sequence = recipesOn(cluster, 'b').sequence('s');
@@ -161,26 +161,17 @@ test('version 2 stops at the commands of version 3, as 0.3.0 does', () => {
     });
 });
 
-test('version 3 waits for its own demand and for a member that holds the generation, also while that is down (slow)', async () => {
+test('version 3 waits for its own demand, but not for a member that is down (slow)', async () => {
   await using cluster = nodeCluster({ settings: { stateMachine: recipeMachine } });
   await cluster.openAll();
-  await cluster.restart('c', { holdGeneration: 6 });
   await cluster.makeLeader('a');
-  await cluster.run(200);
-  await cluster.crash('c');
   const queue = recipesOn(cluster, 'b').queue('q');
   await cluster.drive(queue.push(1, { delayMs: 1 }), 1_000);
-  const refusal = await cluster.driveFailure(queue.pause(), 1_000);
-  assert.equal(refusal.code, 'UPGRADE_NEEDED');
-  assert.match(refusal.message, /"c" has the option holdGeneration/);
   await cluster.run(500);
-  await cluster.restart('c');
-  await cluster.run(500);
-  await cluster.drive(recipesOn(cluster, 'c').queue('q').push(2, { delayMs: 1 }), 1_000);
-  const wayBack = async () =>
-    (await cluster.drive(cluster.node('a').upgradeStatus())).wayBack.generation;
-  assert.deepEqual([versionsOf(cluster), await wayBack()], [[2, 2, 2], 6]);
+  assert.deepEqual(versionsOf(cluster), [2, 2, 2]);
+  await cluster.crash('c');
   assert.equal(await cluster.drive(queue.pause(), 1_000), true);
-  await cluster.run(100);
-  assert.deepEqual([versionsOf(cluster), await wayBack()], [[3, 3, 3], 7]);
+  await cluster.open('c');
+  await cluster.run(500);
+  assert.deepEqual(versionsOf(cluster), [3, 3, 3]);
 });

@@ -62,7 +62,6 @@ test('queries and waits leave the map as it is, and the first write makes the pa
   assert.equal(await client.lock('l').holder(), undefined);
   assert.deepEqual(await call('GET sequences/s/last'), { number: 0 });
   assert.equal(server.node.partitionMap().version, 0);
-  assert.ok(Number((await server.node.upgradeStatus()).wayBack.generation) < 6);
   // A plain request would give up if the new partition had no leader within its few seconds.
   await client.queue('first').push('job');
   const job = await taking;
@@ -88,16 +87,6 @@ test('keys, watches and the commands of operators take no notice of the partitio
   for (const line of ['split 3', 'merge 1 3', 'remove 3'])
     assert.match((await run(`partitions ${line}`)).stderr, /PARTITION_REFUSED|NOT_OFFERED/, line);
   assert.match(await (await fetch(`${url}/metrics`)).text(), /partition="3"/);
-});
-
-test('a cluster that keeps a downgrade possible refuses the first use, also to a caller that waits (slow)', async (t) => {
-  const held = await open({ holdGeneration: 5 });
-  t.after(() => held.close());
-  const acquiring = newClient({ urls: [`http://${held.http}`] })
-    .lock('l')
-    .acquire();
-  await assert.rejects(acquiring, { code: 'UPGRADE_NEEDED', message: /--hold-generation/ });
-  assert.equal(held.node.partitionMap().version, 0);
 });
 
 test('a server that closes ends its waits, and a recovery keeps the recipes with higher tokens (slow)', async (t) => {

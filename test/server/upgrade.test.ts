@@ -5,7 +5,6 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { type TestContext, test } from 'node:test';
-import { createClient } from '../../src/client/with-recipes.ts';
 import { type Outcome, runCommand } from '../support/command-line.ts';
 import { singleServer } from '../support/real-nodes.ts';
 
@@ -29,15 +28,13 @@ function refusal(code: string): object {
   return { code, message: code };
 }
 
-test('a write of the client prevents a downgrade, unless the server holds it open (slow)', async (t) => {
-  const [free, held] = await Promise.all([singleServer(t), singleServer(t, { holdGeneration: 3 })]);
-  assert.match((await status(free)).stdout, /to generation 1\n.*--hold-generation 1 prevents/);
-  for (const url of [free, held]) await createClient({ urls: [url] }).put('k', 'v');
-  assert.match(
-    (await status(free)).stdout,
-    /to generation 4; earlier ones lack sessions.*\n.*--hold-generation 4 prevents that\n$/,
-  );
-  assert.match((await status(held)).stdout, /^sessions.* held back by a \(--hold-generation\)$/m);
+test('the status says how far back a server can go, and what holds a feature off (slow)', async (t) => {
+  const [free, held] = await Promise.all([
+    singleServer(t),
+    singleServer(t, { holdGeneration: 14 }),
+  ]);
+  assert.match((await status(free)).stdout, /to generation 14\n.*--hold-generation 14 prevents/);
+  assert.match((await status(held)).stdout, /^consumers.* held back by a \(--hold-generation\)$/m);
 });
 
 test('earlier releases are skipped, and an unsafe restart is exit code 1 (slow)', async (t) => {

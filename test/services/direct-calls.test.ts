@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import { sleep } from '../../src/base/sleep.ts';
 import { command, defineMachine, type NodeOptions, query, unchecked } from '../../src/index.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
+import { storeStepsAs, withFirstJournal } from '../support/earlier-steps.ts';
 import { loseAppends } from '../support/lost-appends.ts';
 import { codeOf, nodeCluster } from '../support/node-cluster.ts';
 
@@ -92,12 +93,13 @@ test('a wrapper of the machine still gets the queries', async () => {
   assert.equal(askedCount, 1);
 });
 
-for (const [holdGeneration, firstByte] of [
-  [undefined, 1],
-  [6, '['.charCodeAt(0)],
+for (const [format, firstByte] of [
+  ['present', 1],
+  ['first', '['.charCodeAt(0)],
 ] as const) {
-  test(`with holdGeneration ${holdGeneration}, a command begins with ${firstByte}`, async () => {
-    const cluster = await opened(holdGeneration === undefined ? {} : { holdGeneration });
+  test(`in the ${format} format of the journal, a command begins with ${firstByte}`, async (t) => {
+    if (format === 'first') storeStepsAs(t, withFirstJournal);
+    const cluster = await opened({});
     await cluster.drive(cluster.at('a').fill({ owner: 'ada' }));
     const seen: unknown[] = [];
     cluster.node('a').on('entryReplicated', ({ entry }) => {

@@ -9,6 +9,7 @@ import {
   type LeaderStep,
   serviceStepCodec,
   serviceStepType,
+  statementLimitIn,
   statementLimitStep,
 } from '../../src/ports/service-steps.ts';
 import type { ProposalInput, StateMachine } from '../../src/ports/state-machine.ts';
@@ -19,7 +20,7 @@ import { dataCodec } from '../../src/services/table/data-codec.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
 import { timestampAt } from '../../src/time/timestamp.ts';
 import { opened } from '../support/backups.ts';
-import { withoutWideWindows } from '../support/earlier-version.ts';
+import { droppingFailedTimers, storeStepsAs } from '../support/earlier-steps.ts';
 import { nodeCluster } from '../support/node-cluster.ts';
 import { retryAllTimers } from '../support/timer-retries.ts';
 
@@ -61,28 +62,20 @@ test('a timer that throws or is refused is logged, but not thousands of times, a
   assert.equal(logged().length, timerLogLimits.textsMax);
 });
 
-for (const obstacle of ['a hold', 'an earlier release'])
-  test(`with ${obstacle}, each timer that throws is logged and none is kept`, async () => {
-    await using cluster = nodeCluster({ settings: { stateMachine: sweeper } });
-    const transport = withoutWideWindows(cluster.network.transport());
-    await cluster.open('c', obstacle === 'a hold' ? { holdGeneration: 11 } : { transport });
-    await cluster.open('b');
-    const node = await cluster.open('a');
-    await cluster.makeLeader('a');
-    const outcome = async () => {
-      await cluster.drive(node.service(sweeper).plan(['bug', 'bug']));
-      await cluster.run(100);
-      const { features } = await cluster.drive(node.upgradeStatus());
-      const isUsed = features.some((it) => it.name === 'failedTimers' && it.state === 'inUse');
-      return [isUsed, (await cluster.drive(node.failedMessages(sweeper))).length];
-    };
-    assert.deepEqual(await outcome(), [false, 0]);
-    assert.equal(cluster.seat('a').observed.filter((it) => it.fields.isKept === false).length, 2);
-    await cluster.close('c');
-    await cluster.open('c');
-    await cluster.run(500);
-    assert.deepEqual(await outcome(), [true, 2]);
-  });
+test('a timer that threw before the step that keeps them stays dropped in a replay', async (t) => {
+  const end = storeStepsAs(t, droppingFailedTimers);
+  await using cluster = await opened({ nodes: 1, settings: { stateMachine: sweeper } });
+  const failTwice = async (): Promise<number> => {
+    await cluster.drive(cluster.node('a').service(sweeper).plan(['bug', 'bug']));
+    await cluster.run(100);
+    return (await cluster.drive(cluster.node('a').failedMessages(sweeper))).length;
+  };
+  assert.equal(await failTwice(), 0);
+  assert.equal(cluster.seat('a').observed.filter((it) => it.fields.isKept === false).length, 2);
+  end();
+  await cluster.restart('a');
+  assert.equal(await failTwice(), 2);
+});
 
 const set = (_: object, id: string, { setTimer }: CommandContext): void =>
   setTimer(id, { afterMs: 0 }, 'ring', id);
@@ -240,10 +233,11 @@ test('one entry retries many timers only once no earlier release can apply it, a
   }
 });
 
-test('the log names many dropped timers, and counts the others (slow)', async () => {
+test('the log names many dropped timers, and counts the others (slow)', async (t) => {
+  storeStepsAs(t, droppingFailedTimers);
   await using cluster = await opened({
     nodes: 1,
-    settings: { stateMachine: sweeper, holdGeneration: 11 },
+    settings: { stateMachine: sweeper },
   });
   for (let round = 0; round < 3; round++) {
     await cluster.drive(cluster.node('a').service(sweeper).plan(Array<string>(500).fill('bug')));
@@ -310,14 +304,24 @@ for (const kind of Object.keys(states)) {
     for (const key of 'abcde') assert.deepEqual(world.rung[key], [...Array(300).keys()]);
   });
 
-  test(`timers in ${kind} that failed in generation 12 keep their ids, and the order of their failures (slow)`, async () => {
+  test(`timers in ${kind} that were kept without an order keep their ids, and the order of their failures (slow)`, async (t) => {
     const { world, machine } = club(kind === 'SQLite');
     await using cluster = nodeCluster({ nodes: 1, settings: { stateMachine: machine } });
-    let node = await cluster.open('a', { holdGeneration: 12 });
+    // The leader asks for the order without a pause, so every second attempt fails.
+    let mayPass = false;
+    const end = storeStepsAs(t, (step) => {
+      const bytes = statementLimitIn(step);
+      if (bytes !== undefined) return statementLimitStep(bytes, 'keepFailedTimers');
+      if (step.kind !== 'orderFailedTimers') return step;
+      mayPass = !mayPass;
+      return mayPass ? { kind: 'keepFailedTimers' } : undefined;
+    });
+    let node = await cluster.open('a');
     await cluster.drive(node.service(machine).plan(['a', 3]));
     await cluster.run(500);
     assert.deepEqual(await cluster.drive(retryAllTimers(node, machine)), [undefined]);
     const listed = await cluster.drive(node.failedMessages(machine));
+    end();
     node = await cluster.restart('a');
     await cluster.run(500);
     world.isBroken = false;

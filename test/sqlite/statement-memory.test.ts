@@ -20,6 +20,7 @@ import { resultOf } from '../../src/services/commands/outcome.ts';
 import { triggerLimits } from '../../src/sqlite/digest.ts';
 import { type Database, sqlite } from '../../src/sqlite/index.ts';
 import { heapBytesMax, heapLimits } from '../../src/sqlite/statement-memory.ts';
+import { storeStepsAs, withFirstJournal } from '../support/earlier-steps.ts';
 import { lowerLimits } from '../support/lower-limits.ts';
 import { portCluster } from '../support/real-nodes.ts';
 import { anything, type SqliteReplica, sqliteReplica } from '../support/sqlite-replica.ts';
@@ -134,15 +135,13 @@ test('a migration that fills the heap fails its dry run, and the replica continu
   assert.equal(await replica.write(running(dates(1))), 1);
 });
 
-test('a leader sets the limit before its first write, unless a member is held to 0.6.0 (slow)', async (t) => {
+test('a leader sets the limit before its first write (slow)', async (t) => {
   lowerLimits(t, heapLimits, { statementShare: 0, statementBytesMin: 10_000 });
   const tables = defineMachine({
     initial: sqlite({ schema }),
     commands: { run: (db, sql: string) => db.run(sql).changes },
   });
   const options = { machines: { tables }, electionTicks: 50 };
-  await using held = await portCluster({ a: options, b: { ...options, holdGeneration: 9 } });
-  assert.equal(await held.node('a').service(tables).run(dates(500)), 500);
   await using cluster = await portCluster({ a: options, b: options });
   const node = cluster.node('a');
   await assert.rejects(node.service(tables).run(dates(500)), tooLarge);
@@ -153,16 +152,18 @@ test('a leader sets the limit before its first write, unless a member is held to
   assert.equal(await node.service(tables).run(dates(50)), 50);
 });
 
-test('a partition that 0.3.0 can still open gets no entry with a limit (slow)', async (t) => {
+test('a partition with the first format of the journal gets no entry with a limit (slow)', async (t) => {
   lowerLimits(t, heapLimits, { statementShare: 0, statementBytesMin: 10_000 });
   const tables = defineMachine({
     initial: sqlite({ schema }),
     commands: { run: (db, sql: string) => db.run(sql).changes },
   });
   const options = { data: temporaryDirectory(t), machines: { tables } };
-  for (const hold of [{ holdGeneration: 6 }, {}]) {
-    await using node = await openNode({ ...options, ...hold });
+  const end = storeStepsAs(t, withFirstJournal);
+  for (const _ of ['first start', 'replay']) {
+    await using node = await openNode(options);
     assert.equal(await node.service(tables).run(dates(500)), 500);
+    end();
   }
 });
 

@@ -17,7 +17,6 @@ import type { VirtualClock } from '../../src/testing/virtual-clock.ts';
 import { memoryNetwork } from '../../src/transport/memory.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import type { BusyLoop } from './busy-loops.ts';
-import { withoutAdmission } from './earlier-version.ts';
 import { type Id, nodeIds, TimedCluster } from './timed-cluster.ts';
 import { replaceGlobalTime } from './virtual-fetch.ts';
 
@@ -39,8 +38,6 @@ export interface Load {
   /** Raw writes go to so many partitions in turn. */
   readonly partitions?: number;
   readonly roundTripMs?: number;
-  /** This node says that it runs a release without admission control. */
-  readonly earlier?: Id;
   readonly clients?: number;
   readonly timeoutMs?: number;
   /** The callers on a node abort each write after this time. */
@@ -117,8 +114,7 @@ export async function loadedCluster(t: TestContext, load: Load): Promise<LoadedC
   const network = memoryNetwork();
   const forwarded = { count: 0 };
   await cluster.open((nodeId) => {
-    const plain = network.transport();
-    const transport = nodeId === load.earlier ? withoutAdmission(plain) : plain;
+    const transport = network.transport();
     const byteMs = isOnDisk ? (load.costMs / diskWriteBytes) * (nodeId === load.slow ? 2 : 1) : 0;
     return {
       library: { openNode, memoryWal },

@@ -27,7 +27,6 @@ export interface Script {
   readonly timesMs: number[];
   /** The names of the events, and of the objects that were found missing. */
   readonly told: string[];
-  mayMerge: boolean;
   /** Entries are padded to this length. */
   entryBytes: number;
   nameCount: number;
@@ -43,7 +42,7 @@ export interface ScriptedShipper extends Disposable {
 
 export function newScript(clusterId = 'scripted'): Script {
   const clock = virtualClock();
-  return { clock, clusterId, timesMs: [], told: [], mayMerge: true, entryBytes: 0, nameCount: 0 };
+  return { clock, clusterId, timesMs: [], told: [], entryBytes: 0, nameCount: 0 };
 }
 
 /** Calls of `store` that fail at once. */
@@ -100,7 +99,6 @@ export function originOf(script: Omit<Script, 'clock'> & { readonly clock: Clock
     surveyMembers: async () => 0,
     isOutdated: () => false,
     versions: async () => new Map(),
-    mayMerge: () => script.mayMerge,
     systemPosition: () => ({ index: 1, term: 1, timestamp: now(), gaps: [] }),
     takeCut: async () => ({ map, indexes: new Map([[1, timesMs.length]]), timestamp: now() }),
     async pinCopy() {

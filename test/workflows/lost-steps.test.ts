@@ -48,15 +48,15 @@ test('a run that goes on does the new steps and the lost one, and nothing remain
   assert.deepEqual(await remainingBehind(t, 2, true), []);
 });
 
-for (const [holdGeneration, outcome, expected] of [
-  [9, 'runs again', [2, []]],
-  [8, 'is named under version 2', [1, [{ name: 'screen', reason: 'unknown' }]]],
+for (const [version, outcome, expected] of [
+  [3, 'runs again', [2, []]],
+  [2, 'is named under version 2', [1, [{ name: 'screen', reason: 'unknown' }]]],
 ] as const)
   test(`a lost guarded step ${outcome}, although a parallel branch has gone on`, async () => {
     await using cluster = await testCluster({
       nodes: 1,
       machines: { workflows: workflowMachine },
-      holdGeneration,
+      holdVersions: { workflows: version },
     });
     let beginCount = 0;
     const screen = (): unknown => ++beginCount > 1 || new Promise(() => {});

@@ -20,10 +20,14 @@ const long = defineWorkflow('long', async (flow) => {
   });
 });
 
-for (const holdGeneration of [7, 8, 9])
-  test(`a timeline has pages, and values only for the opened step, in generation ${holdGeneration}`, async () => {
+for (const version of [1, 2, 3])
+  test(`a timeline has pages, and values only for the opened step, in version ${version}`, async () => {
     const machines = { workflows: workflowMachine };
-    await using cluster = await testCluster({ nodes: 1, machines, holdGeneration });
+    await using cluster = await testCluster({
+      nodes: 1,
+      machines,
+      holdVersions: { workflows: version },
+    });
     await using flows = openWorkflows(cluster.node());
     flows.work([long], { onError() {} });
     await flows.start(long, undefined, { id: 'a' });

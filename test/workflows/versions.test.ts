@@ -2,21 +2,16 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { command, defineMachine, type NodeOptions } from '../../src/index.ts';
+import { command, defineMachine } from '../../src/index.ts';
 import { testCluster } from '../../src/testing/index.ts';
 import { defineWorkflow, openWorkflows, workflowMachine } from '../../src/workflows/index.ts';
-import { withoutTurns } from '../support/earlier-version.ts';
-import { namedCluster } from '../support/named-cluster.ts';
-import { electionMs, type NodeCluster } from '../support/node-cluster.ts';
 import { bank, type Payment, reached, until } from './support.ts';
 
 const machines = { bank, workflows: workflowMachine };
 const { deposit, withdraw } = bank.commands;
 
-test('holdGeneration keeps version 1, whose runs go on in version 2 (slow)', async () => {
-  await using cluster = await testCluster({ nodes: 1, machines, holdGeneration: 7 });
-  const wayBack = async (): Promise<number> =>
-    (await cluster.node().upgradeStatus()).wayBack.generation;
+test('the runs of version 1 go on in version 2 (slow)', async () => {
+  await using cluster = await testCluster({ nodes: 1, machines, holdVersions: { workflows: 1 } });
   const state = { isDown: true };
   const forever = defineWorkflow('forever', (flow) => flow.waitFor('never'));
   const order = defineWorkflow('order', async (flow, account: string) => {
@@ -41,10 +36,9 @@ test('holdGeneration keeps version 1, whose runs go on in version 2 (slow)', asy
   await assert.rejects(flows.signal(twice, 'b', 'x', 1, { idempotencyKey: 'k' }), {
     code: 'MACHINE_VERSION',
   });
-  assert.equal(await wayBack(), 7);
   await flows.close();
 
-  await cluster.restart('a', { holdGeneration: 8 });
+  await cluster.restart('a', { holdVersions: { workflows: 2 } });
   await cluster.advance(5_000);
   flows = openWorkflows(cluster.node());
   flows.work(all);
@@ -53,12 +47,11 @@ test('holdGeneration keeps version 1, whose runs go on in version 2 (slow)', asy
   await flows.retry(order, 'a');
   await reached({ cluster, flows }, [order, 'a'], 'cancelled');
   await reached({ cluster, flows }, [twice, 'b'], 'completed');
-  assert.equal(await wayBack(), 8);
   await flows.close();
 });
 
 test('a run that version 1 has left gets its signals in their order (slow)', async () => {
-  await using cluster = await testCluster({ nodes: 1, machines, holdGeneration: 7 });
+  await using cluster = await testCluster({ nodes: 1, machines, holdVersions: { workflows: 1 } });
   const cart = defineWorkflow('cart', async (flow) => {
     const end = flow.waitFor('end');
     const items: unknown[] = [];
@@ -74,7 +67,7 @@ test('a run that version 1 has left gets its signals in their order (slow)', asy
   await reached({ cluster, flows }, [cart, 'a'], 'waiting');
   await flows.close();
 
-  await cluster.restart('a', { holdGeneration: 8 });
+  await cluster.restart('a', { holdVersions: { workflows: 2 } });
   await cluster.advance(5_000);
   flows = openWorkflows(cluster.node());
   for (const item of ['tea', 'milk'])
@@ -136,7 +129,7 @@ test('a call waits for the version of its service, alone and visibly, and can be
   await flows.close();
 });
 
-test('workflows that are deployed while a node is down begin with version 2 (slow)', async () => {
+test('workflows that are deployed while a node is down begin with the latest version (slow)', async () => {
   await using cluster = await testCluster({ nodes: 3, machines: { bank } });
   await cluster.node('a').service(bank).deposit({ account: 'ada', cents: 1 });
   await cluster.stop('c');
@@ -152,26 +145,3 @@ test('workflows that are deployed while a node is down begin with version 2 (slo
   await reached({ cluster, flows }, [twice, 'a'], 'completed');
   await flows.close();
 });
-
-const silentMembers: Readonly<Record<string, (cluster: NodeCluster) => Partial<NodeOptions>>> = {
-  'runs 0.4.0': ({ network }) => ({ transport: withoutTurns(network.transport()) }),
-  'holds generation 7': () => ({ holdGeneration: 7 }),
-};
-for (const [what, settingsOf] of Object.entries(silentMembers))
-  test(`workflows that are deployed while a node that ${what} is down keep version 1 (slow)`, async () => {
-    await using cluster = await namedCluster({ machines: { bank } });
-    await cluster.restart('c', settingsOf(cluster));
-    await cluster.drive(cluster.node('a').service(bank).deposit({ account: 'ada', cents: 1 }));
-    await cluster.crash('c');
-    for (const nodeId of ['a', 'b']) await cluster.restart(nodeId, { machines });
-    const versionsAt = (): unknown[] =>
-      cluster
-        .node('a')
-        .status()
-        .partitions.flatMap(({ machine, machineVersion }) =>
-          machine === 'workflows' && machineVersion ? [machineVersion] : [],
-        );
-    await cluster.until(() => versionsAt().length > 0, 'the workflows have begun');
-    await cluster.run(20 * electionMs);
-    assert.deepEqual(versionsAt(), [1]);
-  });

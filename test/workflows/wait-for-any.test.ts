@@ -155,10 +155,9 @@ test('a deployment may add a signal to an open wait, but not drop one that has c
     ]);
 });
 
-test('it waits for version 3 of the service, which ends the downgrade to 0.5.0 (slow)', async () => {
+test('it waits for version 3 of the service (slow)', async () => {
   const machines = { workflows: workflowMachine };
-  await using cluster = await testCluster({ nodes: 1, machines, holdGeneration: 8 });
-  const wayBack = async () => (await cluster.node().upgradeStatus()).wayBack.generation;
+  await using cluster = await testCluster({ nodes: 1, machines, holdVersions: { workflows: 2 } });
   const asking = defineWorkflow('asking', (flow) => flow.waitForAny('answer', ['yes', 'no']));
   let flows = openWorkflows(cluster.node());
   flows.work([asking], { onError() {} });
@@ -166,14 +165,12 @@ test('it waits for version 3 of the service, which ends the downgrade to 0.5.0 (
   await flows.signal(asking, id, 'no');
   const { error } = await reached({ cluster, flows }, [asking, id], 'stuck');
   assert.match(error ?? '', /^flow.waitForAny needs version 3/);
-  assert.equal(await wayBack(), 8);
   await flows.close();
 
-  await cluster.restart('a', { holdGeneration: 9 });
+  await cluster.restart('a', { holdVersions: { workflows: 3 } });
   await cluster.advance(5_000);
   flows = openWorkflows(cluster.node());
   flows.work([asking]);
   assert.equal((await flows.result(asking, id))?.signal, 'no');
-  assert.equal(await wayBack(), 9);
   await flows.close();
 });

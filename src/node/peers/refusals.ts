@@ -26,9 +26,6 @@ const failurePatterns: readonly (readonly [RegExp, FailureCause])[] = [
   [/^WRONG_CERTIFICATE|\bcertificate\b|unknown ca/, 'certificate-refused'],
   [/ECONNREFUSED/, 'node-down'],
   [/ECONNRESET|EPIPE|socket (disconnected|hang up)|CONNECTION_CLOSED/, 'connection-dropped'],
-  // Nodes up to release 0.4.0 report these two faults without a code.
-  [/not a node/, 'node-mismatched'],
-  [/was closed|ended the stream/, 'connection-dropped'],
 ];
 
 /** @param failure as `Transport.failureOf` gives it */

@@ -6,8 +6,8 @@ import { takesCalls } from './calls.ts';
 import { noteDisconnected, tryNoteConnected } from './contact.ts';
 import { connectedIds, newPeer, type Peer } from './table.ts';
 
-test('a peer takes calls while it is connected with its admitted directory, unless it runs generation 1', () => {
-  const gossipedVersions = { generation: 5, holdGeneration: 1, rosterVersion: 0, mapVersion: 0 };
+test('a peer takes calls while it is connected with its admitted directory, unless it is unheard or too old', () => {
+  const gossipedVersions = { generation: 14, holdGeneration: 14, rosterVersion: 0, mapVersion: 0 };
   const takes = (facts: Partial<Peer>): boolean =>
     takesCalls(
       {
@@ -19,7 +19,7 @@ test('a peer takes calls while it is connected with its admitted directory, unle
   assert.ok(!takes({ isConnected: false }));
   assert.ok(!takes({ unknownDirectory: { nonce: 'other', isEmpty: true } }));
   assert.ok(!takes({ gossipedVersions: undefined }));
-  assert.ok(!takes({ gossipedVersions: { ...gossipedVersions, generation: 1 } }));
+  assert.ok(!takes({ gossipedVersions: { ...gossipedVersions, generation: 13 } }));
 });
 
 test('connected peers come in the order of their connections, and a stranger never', () => {

@@ -337,7 +337,12 @@ export const serveOptionTable = {
     byDefault: protocolVersionMax,
   },
   holdGeneration: {
-    value: integer('N', node.holdGeneration.min, node.holdGeneration.max),
+    value: integer(
+      'N',
+      node.holdGeneration.min,
+      node.holdGeneration.max,
+      node.holdGeneration.advice,
+    ),
     help: 'refuse the features that would prevent a downgrade to this generation of releases',
     note: 'the same on every node',
     otherwise: 'none',

@@ -17,8 +17,15 @@ import {
 } from '../input/spellings.ts';
 import type { OptionValue } from './table.ts';
 
-export function integer(placeholder: string, min: number, max: number): OptionValue<number> {
-  const schema = amount({ min, max }, `expected an integer from ${min} to ${max}`);
+/** @param advice what to do about a value that is refused */
+export function integer(
+  placeholder: string,
+  min: number,
+  max: number,
+  advice?: string,
+): OptionValue<number> {
+  const expected = `expected an integer from ${min} to ${max}`;
+  const schema = amount({ min, max }, advice === undefined ? expected : `${expected}; ${advice}`);
   return { placeholder, range: `${min} to ${max}`, schema };
 }
 

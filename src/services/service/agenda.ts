@@ -55,8 +55,6 @@ export function agendaOf(replica: Replica): Agenda {
     ...(versions.newest.definition.health && { hasHealth: true }),
     ...(versions.newest.definition.name !== undefined && { hasName: true }),
     ...(workflowsKey in versions.newest.definition && { isWorkflows: true }),
-    ...(header.imports !== undefined && { hasImports: true }),
-    ...(header.hasImportCycles && { hasImportCycles: true }),
     ...(!definition.builtIn &&
       !(workflowsKey in newest.definition) && {
         _keepsFailedTimers: header.keepsFailedTimers === true,
@@ -65,7 +63,6 @@ export function agendaOf(replica: Replica): Agenda {
     dueMs: dueMs && stampMsFor(header, dueMs),
     correctedBeforeMs: correctedBeforeMs(header),
     ...(!version.isPlain && !definition.builtIn && { journal: journalStage(replica, version) }),
-    ...(header.marks.sweeps && { _hasSweeps: true }),
     ...(!definition.builtIn && isSweepWanted(store, version) && { _isSweepWanted: true }),
     ...(header.guardsConsumers && { _guardsConsumers: true }),
     ...(isGuardWanted(header) && { _isGuardWanted: true }),

@@ -4,10 +4,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { sleep } from '../../../src/base/sleep.ts';
 import type { BackupPartition } from '../../../src/node/shared/formats/backup.ts';
-import { backedUp, opened, piecesOf, restored, textsOf, write } from '../../support/backups.ts';
+import { backedUp, opened, piecesOf, restored } from '../../support/backups.ts';
 import { type Counters, counterCluster, counters } from '../../support/counter-cluster.ts';
-import { withoutSkips } from '../../support/earlier-version.ts';
-import { electionMs, type NodeCluster, nodeCluster, text } from '../../support/node-cluster.ts';
+import { electionMs, type NodeCluster, text } from '../../support/node-cluster.ts';
 
 const partitions = 6;
 
@@ -79,21 +78,6 @@ test('writes go on by themselves if the node that takes a cut falls silent (slow
   await end();
   assert.ok(Math.max(...durationsMs) > usualMs + 1);
   assert.ok(Math.max(...durationsMs) <= usualMs + 6);
-});
-
-test('beside a member of 0.3.0, a backup is made as before, and says that it is no cut', async (t) => {
-  await using cluster = nodeCluster();
-  const transport = withoutSkips(cluster.network.transport());
-  await cluster.drive(
-    Promise.all([cluster.begin('a'), cluster.begin('b'), cluster.begin('c', { transport })]),
-  );
-  await write(cluster, 'x');
-  const { directory, manifest } = await backedUp(t, cluster, 'a');
-  assert.equal(manifest.consistent, undefined);
-  const warning = cluster.seat('a').observed.find(({ name }) => name === 'backup-not-consistent');
-  assert.deepEqual(warning?.fields, { peer: 'c' });
-  await using fresh = await restored(directory, { nodes: 1 });
-  assert.deepEqual(textsOf(fresh, 'a'), ['x']);
 });
 
 test('a backup sends no message to a sleeping partition (slow)', async () => {

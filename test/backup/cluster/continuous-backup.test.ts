@@ -21,7 +21,6 @@ import {
   textsAt,
 } from '../../support/continuous-backups.ts';
 import { type CounterCluster, counterCluster, keys } from '../../support/counter-cluster.ts';
-import { withoutSkips } from '../../support/earlier-version.ts';
 import { memoryStore } from '../../support/memory-store.ts';
 import { codeOf, nodeCluster, text } from '../../support/node-cluster.ts';
 import { nodeDisk } from '../../support/node-disk.ts';
@@ -372,7 +371,7 @@ test('more entries than a record takes, and more cuts than may wait, are shipped
   assert.equal(await fresh.drive(countEntries()), 14);
 });
 
-test('a shipper without the option, an earlier release and a store that hangs are named (slow)', async () => {
+test('a shipper without the option and a store that hangs are named (slow)', async () => {
   const store = memoryStore(() => new Promise(() => {}));
   await using cluster = nodeCluster({ settings: settingsFor(store, { timeoutMs: 500 }) });
   const lacking = cluster.begin('c', { backup: undefined });
@@ -385,11 +384,6 @@ test('a shipper without the option, an earlier release and a store that hangs ar
   assert.match(backupOf(cluster)?.failure ?? '', /has not answered within 500 ms/);
   const [event] = cluster.seat('b').observed.filter(({ name }) => name === 'backup-waits');
   assert.equal(codeOf(event?.fields.error), 'BACKUP_STORE_FAILED');
-  await cluster.restart('c', { transport: withoutSkips(cluster.network.transport()) });
-  await cluster.restart('a', settingsFor(memoryStore()));
-  await cluster.makeLeader('a', 0);
-  await cluster.run(2_000);
-  assert.match(backupOf(cluster)?.failure ?? '', /"c" runs an earlier release/);
 });
 
 test('a wrong option backup is refused before the node opens', async () => {

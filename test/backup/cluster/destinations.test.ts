@@ -19,7 +19,6 @@ import {
   settingsFor,
   textsAt,
 } from '../../support/continuous-backups.ts';
-import { withoutTurns } from '../../support/earlier-version.ts';
 import { type MemoryStore, memoryStore } from '../../support/memory-store.ts';
 import { type NodeCluster, nodeCluster } from '../../support/node-cluster.ts';
 
@@ -304,26 +303,6 @@ for (const [end, keep, idleMs] of [
     assert.equal((await listBackup({ from: store })).periods.length, 1);
   });
 }
-
-test('beside a shipper of the release before, a node still looks, and remembers what it has seen', async () => {
-  const place = mountPoint(memoryStore());
-  await using cluster = await opened({ settings: settingsFor(place) });
-  await cluster.restart('a', { transport: withoutTurns(cluster.network.transport()) });
-  await cluster.makeLeader('a', 0);
-  await writeSlowly(cluster, 'abcdef');
-  assert.equal(await findingAt(cluster, 'b'), '');
-  assert.ok((backupOf(cluster, 'b')?.ageMs ?? Infinity) <= 3_000);
-  const mounted: MemoryStore = place.mounted;
-  place.mounted = memoryStore();
-  await cluster.run(12_000);
-  assert.match(await findingAt(cluster, 'b'), /is empty, but/);
-  await cluster.crash('a');
-  await writeSlowly(cluster, 'g');
-  assert.equal(place.mounted.objects.size, 0);
-  place.mounted = mounted;
-  await cluster.run(4_000);
-  assert.deepEqual(await textsAt(mounted), 'abcdefg'.split(''));
-});
 
 for (const [what, isLost] of [
   ['a base', (name: string) => name.includes('-p1-')],

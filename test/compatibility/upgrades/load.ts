@@ -15,8 +15,6 @@ export interface Load {
 export interface LoadOptions {
   readonly writers: number;
   readonly thinkMs: number;
-  /** Writes with `kommander/client`, which uses sessions as soon as the cluster lets it. */
-  readonly wantsSessions: boolean;
 }
 
 function contentOf(key: string): string {
@@ -48,16 +46,10 @@ export function beginLoad(urls: readonly string[], options: LoadOptions): Load {
       await Promise.all(writers);
     },
   };
-  async function put(key: string, number: number): Promise<unknown> {
-    if (options.wantsSessions) return client.put(key, contentOf(key));
-    const url = `${urls[number % urls.length]}/v1/kv/${key}`;
-    const response = await fetch(url, { method: 'PUT', body: contentOf(key) });
-    return assert.ok(response.ok, await response.text());
-  }
   const writers = Array.from({ length: options.writers }, async (_, writer) => {
     for (let number = 0, lastMs = performance.now(); !ending.signal.aborted; number++) {
       const key = `w${writer}-${number}`;
-      const [{ status }] = await Promise.allSettled([put(key, number)]);
+      const [{ status }] = await Promise.allSettled([client.put(key, contentOf(key))]);
       if (status === 'fulfilled') {
         load.acknowledged.push(key);
         load.pauseMsMax = Math.max(load.pauseMsMax, performance.now() - lastMs);

@@ -1,4 +1,4 @@
-// The releases from which a cluster can be upgraded, taken from the history of the repository.
+// The releases, taken from the history of the repository.
 // Node.js runs the sources of each with the packages that it names.
 
 import { execFileSync } from 'node:child_process';
@@ -22,6 +22,9 @@ export const releases: ReadonlyMap<string, number> = new Map([
   ['f83039b', 13], // 0.11.0
   ['ea72d37', 14], // 0.12.0
 ]);
+
+/** The commit of the release whose nodes work beside the present ones. */
+export const lastRelease: string = must([...releases.keys()].at(-1), 'there is a release');
 
 const root = join(import.meta.dirname, '../../..');
 /** The module that loads most of a server: since release 0.3.0, and before it. */

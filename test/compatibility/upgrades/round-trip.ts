@@ -1,14 +1,13 @@
-// One cluster of three processes that uses all stored features of its release. Under load it is
-// upgraded node by node, downgraded, and upgraded again, as docs/operate/upgrade.md says. Then the
-// cluster uses sessions, and a node of the earlier release joins it, if that release can join.
+// One cluster of three processes of the last release. Under load it is upgraded node by node,
+// downgraded, and upgraded again, as docs/operate/upgrade.md says. Then a node of the last release
+// joins it.
 
 import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { ownGeneration } from '../../../src/base/release.ts';
+import { oldestGeneration, ownGeneration } from '../../../src/base/release.ts';
 import { createClient } from '../../../src/client/with-recipes.ts';
 import type { UpgradeJson } from '../../../src/http/operators/json/upgrade.ts';
-import { features } from '../../../src/node/peers/features.ts';
 import { type StatusJson, statusOf } from '../../server/support.ts';
 import { type NodeProcess, serveProcess } from '../../support/node-process.ts';
 import { freePorts } from '../../support/ports.ts';
@@ -16,21 +15,16 @@ import { allReady } from '../../support/ready.ts';
 import { until } from '../../support/until.ts';
 import { assertStored, beginLoad, fillLog, type Load, type LoadOptions } from './load.ts';
 
-export interface Trip extends Omit<LoadOptions, 'wantsSessions'> {
+export interface Trip extends LoadOptions {
   /** For data and logs. */
   readonly directory: string;
   /** The scripts of the two command lines. */
   readonly earlier: string;
   readonly present: string;
-  /** Of the earlier release. */
-  readonly generation: number;
   readonly engine: string;
   /** Undefined: each release uses its default. */
   readonly transport: string | undefined;
-  /**
-   * The first upgrade is made with `--hold-generation`, and the writers ask for sessions all the
-   * time.
-   */
+  /** The first upgrade is made with `--hold-generation`. */
   readonly isHeld: boolean;
 }
 
@@ -52,7 +46,7 @@ const writesPerStep = 6;
 
 /** @returns what happened, in a line. @throws what went wrong */
 export async function makeRoundTrip(trip: Trip): Promise<string> {
-  const { earlier, present, generation, isHeld, directory } = trip;
+  const { earlier, present, isHeld, directory } = trip;
   mkdirSync(directory);
   const ports = await freePorts(2 * nodeIds.length);
   const cluster: Cluster = {
@@ -68,23 +62,24 @@ export async function makeRoundTrip(trip: Trip): Promise<string> {
     cluster.nodes.push(...firstMembers.map((at) => start(cluster, at, earlier)));
     await allReady(cluster.nodes);
     const urls = cluster.nodes.map(({ url }) => url);
-    const wantsSessions = isHeld || generation >= features.sessions.generation;
-    load = beginLoad(urls, { ...trip, wantsSessions });
+    load = beginLoad(urls, trip);
     await changeMap(cluster, '1/split', {});
-    await replaceAll(cluster, load, present, isHeld ? ['--hold-generation', `${generation}`] : []);
+    await replaceAll(
+      cluster,
+      load,
+      present,
+      isHeld ? ['--hold-generation', `${oldestGeneration}`] : [],
+    );
     await changeMap(cluster, '2/split', {});
     await changeMap(cluster, '1/merge', { source: 3 });
-    // No later feature writes anything that lasts.
-    await assertWayBack(cluster, Math.min(generation, features.sessions.generation));
+    await assertWayBack(cluster, oldestGeneration);
     await replaceAll(cluster, load, earlier);
     await replaceAll(cluster, load, present);
     await load.end();
     await createClient({ urls }).put('once', '', { idempotencyKey: 'once' });
-    await assertWayBack(cluster, features.sessions.generation);
-    if (generation >= features.roster.generation) {
-      cluster.nodes.push(start(cluster, 3, earlier));
-      await allReady(cluster.nodes);
-    }
+    await assertWayBack(cluster, oldestGeneration);
+    cluster.nodes.push(start(cluster, 3, earlier));
+    await allReady(cluster.nodes);
     for (const { url } of cluster.nodes) await assertStored(url, load.acknowledged);
     const logs = cluster.started.map(({ stderr }) => stderr).join('');
     assert.doesNotMatch(logs, /replica-stopped/);
@@ -107,7 +102,7 @@ function start(cluster: Cluster, at: number, entry: string, more: string[] = [])
     ...(firstMembers.includes(at)
       ? ['--members', members, '--partitions', '2']
       : ['--join', address(0)]),
-    // A move, which generation 1 does not commit.
+    // A move.
     ...(nodeId === 'c' ? ['--advertise', `localhost:${ports[at]}`] : []),
     ...['--listen', address(at), '--stop-with-parent'],
     ...(transport === undefined ? [] : ['--transport', transport]),
@@ -125,9 +120,11 @@ async function replaceAll(
   entry: string,
   flags: string[] = [],
 ): Promise<void> {
-  const { nodes, upgraded, generation } = cluster;
+  const { nodes, upgraded } = cluster;
   for (const [at, node] of nodes.entries()) {
-    const generations = nodes.map((each) => (upgraded.has(each) ? ownGeneration : generation));
+    const generations = nodes.map((each) =>
+      upgraded.has(each) ? ownGeneration : oldestGeneration,
+    );
     await awaitStatus(cluster, `${node.nodeId} may be restarted`, (status) => {
       const isTrue = status.nodes.every((each, place) => each.generation === generations[place]);
       return isTrue && status.nodes[at]?.restart.isSafe === true;
@@ -190,13 +187,8 @@ function assertWayBack(cluster: Cluster, expected: number): Promise<void> {
   );
 }
 
-/** Splits or merges a partition, unless the earlier release lacks these features. */
-async function changeMap(
-  { generation, nodes }: Cluster,
-  path: string,
-  body: object,
-): Promise<void> {
-  if (generation < features.map.generation) return;
+/** Splits or merges a partition. */
+async function changeMap({ nodes }: Cluster, path: string, body: object): Promise<void> {
   const response = await fetch(`${nodes[0]?.url}/v1/partitions/${path}`, {
     method: 'POST',
     headers: { 'content-type': 'application/json' },

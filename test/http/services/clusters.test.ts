@@ -15,7 +15,7 @@ import { openProcesses } from '../../support/node-process.ts';
 import { complaintsOfCompiler, inDirectory, root, runProgram } from '../../support/pages.ts';
 import { until } from '../../support/until.ts';
 import { shop } from './shop.ts';
-import { fullToken, namedToken, openPorts } from './support.ts';
+import { fullToken, openPorts } from './support.ts';
 
 const run = promisify(execFile);
 const patient = { timeoutMs: 50_000 };
@@ -154,21 +154,19 @@ const first = defineMachine({
   commands: { who: command({ public: true }, (_, __, { caller }) => caller) },
 });
 
-test('a client finds the node with the newer code, and a hold keeps callers out of the log', async (t) => {
+test('a client finds the node with the newer code', async (t) => {
   const previous = defineMachine({ initial: () => ({}), commands: { who: () => 'earlier' } });
   const input = z.undefined();
   const commands = { who: command({ input, public: true }, () => 'later') };
   const second = defineMachine({ initial: () => ({}), commands, version: 2, previous });
   const ports = await openPorts(
-    { machines: { guests: previous }, holdGeneration: 6 },
+    { machines: { guests: previous } },
     { machines: { guests: second } },
   );
   t.after(() => ports.close());
   const service = ports.client(patient).service<typeof second>('guests');
   for (const _ of [1, 2])
     assert.deepEqual(await Promise.all([service.who(), service.who()]), ['earlier', 'earlier']);
-  const named = ports.client({ token: namedToken }).service<typeof second>('guests');
-  await assert.rejects(named.who(), { code: 'UPGRADE_NEEDED', mayHaveCommitted: false });
 });
 
 test('a node in a worker thread serves its services', async () => {

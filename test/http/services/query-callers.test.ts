@@ -2,10 +2,7 @@
 // Slow: it has real nodes, a worker thread, reader processes and a node of release 0.5.0.
 
 import assert from 'node:assert/strict';
-import { mkdirSync } from 'node:fs';
-import { join } from 'node:path';
 import { after, type TestContext, test } from 'node:test';
-import { pathToFileURL } from 'node:url';
 import { createClient, createToken } from '../../../src/client/with-recipes.ts';
 import { fullCaller } from '../../../src/http/caller.ts';
 import {
@@ -15,9 +12,7 @@ import {
 } from '../../../src/http/services/access.ts';
 import * as library from '../../../src/index.ts';
 import { type Database, sqlite } from '../../../src/sqlite/index.ts';
-import { portCluster, realNodes } from '../../support/real-nodes.ts';
-import { linkPackages, unpackCommit } from '../../support/release-files.ts';
-import { temporaryDirectory } from '../../support/temporary-directory.ts';
+import { portCluster } from '../../support/real-nodes.ts';
 import { fullToken } from './support.ts';
 
 let runCount = 0;
@@ -187,37 +182,4 @@ test("a stream whose credentials come to name another caller gets no more of the
   };
   await askAsBob('count');
   await assert.rejects(askAsBob('mine'), { code: 'PERMISSION_DENIED' });
-});
-
-test('beside release 0.5.0, only a query that reads its caller is refused', async (t) => {
-  const directory = temporaryDirectory(t);
-  const released = join(directory, 'released');
-  mkdirSync(released);
-  unpackCommit('9068625', released);
-  linkPackages('9068625', released);
-  const old = (await import(pathToFileURL(join(released, 'src/index.ts')).href)) as typeof library;
-  const nodes = await realNodes(['old', 'asking', 'new'], t);
-  const start = async (nodeId: string, release: typeof library) => {
-    const machines = { boards: boardsOf(release) };
-    const node = await nodes.open(nodeId, { machines }, release.openNode);
-    return { node, machine: machines.boards, service: node.service(machines.boards) };
-  };
-  const [earlier, asking, { node, machine, service }] = await Promise.all([
-    start('old', old),
-    start('asking', library),
-    start('new', library),
-  ]);
-  const patient = { timeoutMs: 50_000 };
-  await service.add(undefined, patient);
-  const scope = { partitions: [node.partitionOf('', machine)], ...patient };
-  const asAda = { caller: 'ada', ...patient };
-
-  await node.setMembers({ old: 'none', asking: 'none' }, scope);
-  assert.equal(await earlier.service.count(undefined, patient), 1);
-  await assert.rejects(earlier.service.mine(undefined, patient), /ask an upgraded node/);
-  assert.equal(await asking.service.mine(undefined, asAda), 'ada 1');
-
-  await node.setMembers({ old: 'voter', new: 'none' }, scope);
-  assert.equal(await asking.service.count(undefined, asAda), 1);
-  await assert.rejects(asking.service.mine(undefined, asAda), { code: 'UPGRADE_NEEDED' });
 });

@@ -21,7 +21,6 @@ import { EntryKind, LogEntry } from '../../../src/raft/types.ts';
 import { skipEntry } from '../../../src/tools.ts';
 import { memoryWal } from '../../../src/wal/memory.ts';
 import { backedUp, restored } from '../../support/backups.ts';
-import { withoutSkips } from '../../support/earlier-version.ts';
 import { nodeCluster, text } from '../../support/node-cluster.ts';
 import { keyMachine, storeCluster } from '../../support/own-stores.ts';
 import { recoverInto, storesOf } from '../../support/recovered-cluster.ts';
@@ -135,34 +134,6 @@ test('a replica that was away or is new learns the skip before it gets the entry
     );
     assert.equal(cluster.seat(nodeId).observed.filter((e) => e.name === 'skip-decided').length, 1);
   }
-});
-
-test('a node of an earlier release that a skip cuts off is logged, and is a finding (slow)', async () => {
-  const service = counters();
-  await using cluster = nodeCluster({ settings: { stateMachine: service } });
-  await cluster.openAll();
-  await cluster.makeLeader('a');
-  await cluster.drive(cluster.node('a').service(service).add('x'));
-  await cluster.crash('c');
-  cluster.node('a').service(service).add('bad').catch(ignore);
-  await skipEverywhere(cluster);
-  await cluster.open('c', { transport: withoutSkips(cluster.network.transport()) });
-  await cluster.run(1_000);
-  const leader = cluster.node('a').isLeader(1) ? 'a' : 'b';
-  const logged = cluster.seat(leader).observed.filter(({ name }) => name === 'upgrade-needed');
-  assert.deepEqual(
-    logged.map(({ fields }) => [fields.partitionId, fields.peer]),
-    [[1, 'c']],
-  );
-  const causesOf = async (): Promise<unknown[]> =>
-    (await cluster.drive(cluster.node('a').explain())).findings
-      .filter(({ cause }) => String(cause) === 'upgrade-needed')
-      .map(({ nodeId }) => nodeId);
-  assert.deepEqual(await causesOf(), ['c']);
-  await cluster.close('c');
-  await cluster.open('c');
-  await cluster.run(500);
-  assert.deepEqual(await causesOf(), []);
 });
 
 for (const [broken, loser] of [

@@ -387,37 +387,13 @@ test('a split that cannot go on is named with its obstacle (slow)', async () => 
   await assertClears(cluster);
 });
 
-test('a peer of an earlier release is not asked, and that is said', async () => {
-  await using cluster = nodeCluster();
-  const topics: string[] = [];
-  cluster.network.dropWhen(({ from, to, frame }) => {
-    for (const item of frame.items) {
-      if (item.kind === 'genesis' && from === 'c')
-        Object.assign(item, { level: 1, release: undefined });
-      if (item.kind === 'call' && to === 'c') topics.push(item.topic);
-    }
-    return false;
-  });
-  await cluster.openAll();
-  await cluster.makeLeader('c');
-  await cluster.run(6 * electionMs);
-  assert.match(await assertFound(cluster, 'a', ['no-report c']), /earlier release/);
-  assert.equal((await answersOf(cluster)).leader, 'c is said to lead, but gave no report');
-  assert.deepEqual(
-    topics.filter((topic) => topic.startsWith('diagnosis')),
-    [],
-  );
-});
-
-test('a failed connection is judged by its code, or by the words of a release without one', async () => {
+test('a failed connection is judged by its code', async () => {
   await using cluster = await running();
   await cluster.crash('c');
   await cluster.run(6 * electionMs);
   for (const [failure, cause] of [
     [withFaultCode('any words', ConnectionFault.closed), 'connection-dropped'],
     [withFaultCode('any words', ConnectionFault.notANode), 'node-mismatched'],
-    ['the peer ended the stream', 'connection-dropped'],
-    ['answered with HTTP status 404, text/html: not a node', 'node-mismatched'],
   ] as const) {
     Object.assign(cluster.seat('b').transport ?? {}, { failureOf: () => failure });
     assert.deepEqual(named(cluster.node('b').report().findings), [`${cause} c`], failure);

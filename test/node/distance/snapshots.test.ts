@@ -7,17 +7,11 @@ import { sleep } from '../../../src/base/sleep.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import { memoryWal } from '../../../src/wal/memory.ts';
 import { distantCluster } from '../../support/distant-cluster.ts';
-import { withoutWideWindows } from '../../support/earlier-version.ts';
 
 const mib = 1_048_576;
 
 /** Sends `c` a snapshot over links with a round trip of 100 ms. */
-async function transfer({
-  sizeMib = 12,
-  chunkWriteMs = 0,
-  earlierNode = '',
-  isFromFollower = false,
-}) {
+async function transfer({ sizeMib = 12, chunkWriteMs = 0, isFromFollower = false }) {
   const machine = (): StateMachine => ({
     apply() {},
     *snapshot() {
@@ -29,9 +23,8 @@ async function transfer({
   await using cluster = await distantCluster(
     { roundTripMs: 100 },
     { machine, settings: { trailingEntries: 0, snapshotsFrom } },
-    (nodeId, { network }) => ({
+    () => ({
       wal: memoryWal(),
-      ...(nodeId === earlierNode && { transport: withoutWideWindows(network.transport()) }),
     }),
   );
   const { time, network } = cluster;
@@ -81,9 +74,4 @@ test('at most 8 MiB are under way', async () => {
 test('a slow receiver gets little more than it stores in half an election timeout', async () => {
   const { underWayMib } = await transfer({ chunkWriteMs: 500 });
   assert.ok(underWayMib <= 1.5, `${underWayMib} MiB`);
-});
-
-test('a receiver or source of an earlier release gets no more than its queue holds', async () => {
-  assert.equal((await transfer({ earlierNode: 'c' })).underWayMib, 1);
-  assert.equal((await transfer({ earlierNode: 'b', isFromFollower: true })).underWayMib, 1);
 });

@@ -4,7 +4,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { MemoryDelivery } from '../../../src/transport/memory.ts';
-import { withoutMap } from '../../support/earlier-version.ts';
 import { electionMs, type NodeCluster, nodeCluster } from '../../support/node-cluster.ts';
 
 const survivors = ['b', 'c', 'd', 'e'];
@@ -40,13 +39,6 @@ for (const elections of [0, 8])
     await cluster.openAll();
     await assertReplacedWhenDeaf(cluster, await waitingCandidate(cluster, elections));
   });
-
-test('nor does it hold back voters of a release that sends no pulses', async () => {
-  await using cluster = nodeCluster({ nodes: 5 });
-  const earlier = () => ({ transport: withoutMap(cluster.network.transport()) });
-  await cluster.drive(Promise.all(cluster.nodeIds.map((id) => cluster.begin(id, earlier()))));
-  await assertReplacedWhenDeaf(cluster, await waitingCandidate(cluster, 0));
-});
 
 /** The first answers to the winner of a slow election are slow too, and then all come at once. */
 async function slowlyElected(cluster: NodeCluster): Promise<string> {

@@ -7,7 +7,6 @@ import { timeoutLimits } from '../../../src/node/replica/elections/own-stalls.ts
 import { stallLimits } from '../../../src/node/replica/leadership/stalls.ts';
 import type { FrameItem, TransportContext } from '../../../src/ports/transport.ts';
 import type { MemoryDelivery } from '../../../src/transport/memory.ts';
-import { withoutMap } from '../../support/earlier-version.ts';
 import { electionMs, type NodeCluster, nodeCluster, text } from '../../support/node-cluster.ts';
 
 const patient = { timeoutMs: 600 * electionMs };
@@ -447,16 +446,6 @@ test('the balancer gives it no leadership, until its failure is forgotten (slow)
   await cluster.run(100 * electionMs);
   assert.equal(ledCount(), 1);
   assert.deepEqual((await cluster.drive(node.explain())).findings, []);
-});
-
-test('it gives way to peers that cannot be asked, as those of an earlier release', async () => {
-  await using cluster = nodeCluster();
-  const earlier = () => ({ transport: withoutMap(cluster.network.transport()) });
-  await cluster.drive(Promise.all(cluster.nodeIds.map((id) => cluster.begin(id, earlier()))));
-  await cluster.makeLeader('a');
-  cluster.network.dropWhen(bulkOfA);
-  void Promise.allSettled([cluster.node('a').replicate(1, 'put', text('y'))]);
-  await cluster.until(() => !cluster.node('a').isLeader(1), 'a gives way', 4 * electionMs);
 });
 
 test('it stays if the others are no quorum, and explain says whom it does not reach', async () => {

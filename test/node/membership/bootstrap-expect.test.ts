@@ -8,7 +8,6 @@ import { decodeRequest } from '../../../src/node/control/gossip/direct-requests.
 import type { Transport } from '../../../src/ports/transport.ts';
 import { memoryWal } from '../../../src/wal/memory.ts';
 import { membersOf, through } from '../../support/changing-cluster.ts';
-import { withoutRoster } from '../../support/earlier-version.ts';
 import { electionMs, type NodeCluster, nodeCluster } from '../../support/node-cluster.ts';
 
 function begin(cluster: NodeCluster, nodeIds: string, seeds: string): void {
@@ -107,15 +106,6 @@ test('nodes with different options form no cluster, and say so', async () => {
   );
   assert.match(error.message, /"a" expects 3 nodes and 1 partitions, this node 3 and 4/);
   assert.deepEqual(clusterIds(cluster), []);
-});
-
-test('no cluster is formed beside a node of an earlier version', async () => {
-  await using cluster = nodeCluster({ nodes: 4, firstMembers: 1 });
-  await cluster.open('a', { transport: withoutRoster(cluster.network.transport()) });
-  begin(cluster, 'bcd', 'abcd');
-  await cluster.run(10 * electionMs);
-  assert.equal(clusterIds(cluster).length, 1);
-  assert.match(lastReason(cluster, 'd'), /a cluster may exist already.*earlier version/);
 });
 
 /** b, c and d meet through a, and form the cluster while it is down. */

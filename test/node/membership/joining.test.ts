@@ -14,7 +14,6 @@ import {
   rosterOf,
   through,
 } from '../../support/changing-cluster.ts';
-import { withoutRoster } from '../../support/earlier-version.ts';
 import { loseAppends } from '../../support/lost-appends.ts';
 import {
   electionMs,
@@ -232,37 +231,6 @@ test('the only first member, started on an emptied disk, stops and does not dist
   await cluster.drive(cluster.node('b').replicate(1, 'put', text('on')));
 });
 
-test('nodes join and leave only when the last member was upgraded (slow)', async () => {
-  await using cluster = nodeCluster({ nodes: 4, firstMembers: 3 });
-  for (const nodeId of ['a', 'b']) await cluster.open(nodeId);
-  await cluster.open('c', { transport: withoutRoster(cluster.network.transport()) });
-  await cluster.leader(0);
-  for (const call of [
-    () => cluster.begin('d', through(cluster, 'a')),
-    () => cluster.node('b').leave(),
-  ]) {
-    const error = await cluster.driveFailure(call());
-    assert.equal(error.code, 'MEMBERSHIP_REFUSED');
-    assert.match(error.message, /"c" runs an earlier version.*upgrade all nodes first/);
-  }
-  assert.equal(
-    (await cluster.driveFailure(cluster.begin('d', through(cluster, 'c')))).code,
-    'PROTOCOL_VERSION',
-  );
-  await cluster.close('c');
-  assert.match(
-    (await cluster.driveFailure(cluster.node('b').leave())).message,
-    /c may run an earlier version/,
-  );
-  await cluster.open('c');
-  await cluster.run(electionMs);
-  // What is known of c outlasts restarts while it is down.
-  await cluster.crash('c');
-  for (const nodeId of ['a', 'b']) await cluster.restart(nodeId);
-  await joinAll(cluster, 'd');
-  assert.equal(rosterOf(cluster, 'd'), 'a b c d');
-});
-
 test('new addresses are committed, and known after a restart of all nodes with the first list (slow)', async () => {
   await using cluster = await running(3);
   const moved = (port: number) => ({ listen: `127.0.0.1:${port}`, advertise: `127.0.0.1:${port}` });
@@ -295,20 +263,6 @@ test('nodes that have all moved find each other by a discovery that knows only a
       .roster.map((each) => each.endpoint),
     endpoints,
   );
-});
-
-test('members remember across restarts that a node went back to an earlier version (slow)', async () => {
-  await using cluster = await running();
-  await cluster.restart('c', { transport: withoutRoster(cluster.network.transport()) });
-  await cluster.run(electionMs);
-  await cluster.close('c');
-  for (const nodeId of ['a', 'b']) await cluster.restart(nodeId);
-  const error = await cluster.driveFailure(
-    cluster.begin('d', { ...through(cluster, 'a'), joinTimeoutMs: 1_000 }),
-  );
-  assert.match(error.message, /c may run an earlier version/);
-  await cluster.drive(cluster.node('a').setMembers({ c: 'removed' }));
-  await joinAll(cluster, 'd');
 });
 
 test('members that have all moved find each other through a node that waits to join (slow)', async () => {

@@ -3,10 +3,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { shipperMemory } from '../../../src/node/api/backup/progress-exchange.ts';
-import { tryNoteConnected } from '../../../src/node/peers/index.ts';
+import { handleCallResponse } from '../../../src/node/peers/calls.ts';
 import { givenUpChanges } from '../../../src/node/replica/skips/decisions.ts';
 import { Role } from '../../../src/raft/types.ts';
-import { layersOf } from '../../support/layers.ts';
+import { connect, layersOf } from '../../support/layers.ts';
 
 /** Node "a", whose partition changes from the voters "a" and "c" to "a" and "b". */
 async function inJoint(partitionId: number) {
@@ -19,12 +19,26 @@ async function inJoint(partitionId: number) {
 
 test('a new shipper has heard a majority only once it has heard both', async () => {
   const { host } = await inJoint(0);
-  const memory = shipperMemory(host.api, {} as never);
-  // A peer whose release is not known counts as heard without a call.
-  tryNoteConnected(host.peers, 'b');
-  assert.equal((await memory.mergeFromPeers()).isMajority, false);
-  tryNoteConnected(host.peers, 'c');
-  assert.equal((await memory.mergeFromPeers()).isMajority, true);
+  const memory = shipperMemory(host.api, {
+    localState: { summary: { storedStamp: { term: 0, count: 0 } }, maps: [] },
+    watch: {},
+  } as never);
+  async function isMajorityWith(peer: string): Promise<boolean> {
+    connect(host, peer);
+    const merging = memory.mergeFromPeers();
+    // Each peer answers that it has no backup.
+    for (const [requestId, call] of host.peers.calls) {
+      const answer = { requestId, bytes: Uint8Array.of(0), mayHaveCommitted: false };
+      handleCallResponse(host.peers, call.peer, {
+        kind: 'callResponse',
+        ...answer,
+        refused: undefined,
+      });
+    }
+    return (await merging).isMajority;
+  }
+  assert.equal(await isMajorityWith('b'), false);
+  assert.equal(await isMajorityWith('c'), true);
 });
 
 test('a skipped split is given up only once both majorities have agreed', async () => {

@@ -7,7 +7,6 @@ import { test } from 'node:test';
 import { isKommanderError } from '../../../src/base/errors.ts';
 import type { MembershipChange } from '../../../src/ports/calls.ts';
 import { isolateAtChange } from '../../support/changing-cluster.ts';
-import { withoutType } from '../../support/earlier-version.ts';
 import { codeOf, electionMs, nodeCluster, text } from '../../support/node-cluster.ts';
 
 const add = (nodeId: string): MembershipChange => ({ kind: 'addVoter', nodeId });
@@ -148,20 +147,6 @@ test('a refusal of the leader reaches the caller of a follower with its code and
   assert.match(String(second.details.reason), /may not be applied yet/);
   assert.equal(second.mayHaveCommitted, false);
   assert.deepEqual((await cluster.drive(first)).voters, ['a', 'b']);
-});
-
-test('a leader of an earlier version does not know changes that are passed on: the caller is told to ask it', async () => {
-  await using cluster = nodeCluster();
-  await cluster.openAll();
-  await cluster.makeLeader('a');
-  await cluster.crash('a');
-  await cluster.open('a', { transport: withoutType(cluster.network.transport(), '_membership') });
-  await cluster.makeLeader('a');
-  const before = cluster.node('a').status().partitions[1]?.lastIndex;
-  const error = await cluster.driveFailure(cluster.node('b').changeMembership(1, [remove('c')]));
-  assert.ok(isKommanderError(error, 'NOT_LEADER'));
-  assert.equal(error.details.leader, 'a');
-  assert.equal(cluster.node('a').status().partitions[1]?.lastIndex, before, 'nothing was written');
 });
 
 test('a change of the members waits for a leader as writes do, and needs no room among them', async () => {

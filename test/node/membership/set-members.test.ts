@@ -7,7 +7,6 @@ import { test } from 'node:test';
 import { isKommanderError } from '../../../src/base/errors.ts';
 import type { SetMembersResult } from '../../../src/node/shared/api/node.ts';
 import { beginWrites, membersOf } from '../../support/changing-cluster.ts';
-import { withoutType } from '../../support/earlier-version.ts';
 import { codeOf, electionMs, nodeCluster, text } from '../../support/node-cluster.ts';
 
 function shown({ steps }: SetMembersResult): string[] {
@@ -182,17 +181,4 @@ test('what cannot be done is refused before anything is changed (slow)', async (
   assert.equal(await refusal({ c: 'none' }), 'NO_LEADER');
   await cluster.close('a');
   assert.equal(await refusal({ c: 'none' }), 'NODE_CLOSED');
-});
-
-test('where a node runs an earlier version, the caller is told to upgrade', async () => {
-  await using cluster = nodeCluster();
-  await cluster.openAll();
-  await cluster.crash('a');
-  await cluster.open('a', { transport: withoutType(cluster.network.transport(), '_members') });
-  await cluster.makeLeader('a');
-  const error = await cluster.driveFailure(
-    cluster.node('b').setMembers({ c: 'none' }, { partitions: [1] }),
-  );
-  assert.ok(isKommanderError(error, 'MEMBERSHIP_REFUSED'));
-  assert.match(error.details.reason, /"a" runs an earlier version.* upgrade/);
 });

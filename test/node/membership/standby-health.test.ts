@@ -7,16 +7,14 @@ import { replacedElections } from '../../../src/cluster/standbys.ts';
 import { backgroundOperation } from '../../../src/node/control/operation.ts';
 import { surveyCluster } from '../../../src/node/control/standbys/survey.ts';
 import { tryMoveVotes } from '../../../src/node/control/standbys/vote-moves.ts';
-import { nodeOf, type openNode } from '../../../src/node/node.ts';
+import { nodeOf } from '../../../src/node/node.ts';
 import { openLayers } from '../../../src/node/opening.ts';
 import type { NodeOptions } from '../../../src/node/shared/api/options.ts';
 import { memoryWal } from '../../../src/wal/memory.ts';
 import { membersOf } from '../../support/changing-cluster.ts';
 import { loseAppends } from '../../support/lost-appends.ts';
 import { electionMs, nodeCluster, testSettings } from '../../support/node-cluster.ts';
-import { linkPackages, unpackCommit } from '../../support/release-files.ts';
 import { type StandbyCluster, standbyCluster } from '../../support/standby-cluster.ts';
-import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 const replacedMs = replacedElections * electionMs;
 
@@ -85,21 +83,6 @@ for (const trouble of ['fill', 'hold', 'throw', 'hang'] as const) {
     });
   }
 }
-
-test('a standby of release 0.7.0 takes the vote of a failing voter', async (t) => {
-  const directory = temporaryDirectory(t);
-  unpackCommit('1145c4d', directory);
-  linkPackages('1145c4d', directory);
-  const released = (await import(`${directory}/src/node/node.ts`)) as { openNode: typeof openNode };
-  await using cluster = await standbyCluster();
-  const standby = await cluster.drive(released.openNode({ ...outsider(cluster), voters: 3 }));
-  await cluster.reach('abc/f', 'c');
-  cluster.seat('a').disk.fill();
-  send(cluster, 'put', 'x');
-  await cluster.reach('bcf/a', 'c');
-  await cluster.crash('a');
-  await cluster.drive(standby.close());
-});
 
 test('many short failures cost no vote', async () => {
   await using cluster = await fiveNodes();

@@ -45,30 +45,6 @@ test('many equally hot partitions share the disk', async (t) => {
   await checkSpike(await loadedCluster(t, load), { times: 3, seconds: 20 });
 });
 
-test('beside a node that holds nothing back, an upgraded one gets more than a quarter', async (t) => {
-  const load = { kind: 'command', at: 'all', earlier: 'c', costMs: 10, timeoutMs: 3_000 } as const;
-  const cluster = await loadedCluster(t, load);
-  const [, upgraded, earlier] = cluster.sites;
-  assert.ok(upgraded && earlier);
-  let restCount = 900;
-  const keepWriting = async (): Promise<void> => {
-    while (restCount-- > 0) await earlier.write(0, { _isUrgent: true });
-  };
-  const bulk = earlier.loop.run(() => Promise.all(Array.from({ length: 90 }, keepWriting)));
-  const writes: Promise<unknown>[] = [];
-  for (let step = 0; step < 120; step++) {
-    writes.push(
-      upgraded.loop.run(() => Promise.allSettled([1, 2, 3, 4].map(() => upgraded.write(0)))),
-    );
-    await cluster.time.run(100);
-  }
-  await cluster.drive(bulk);
-  const outcomes = (
-    await cluster.drive(Promise.all(writes))
-  ).flat() as PromiseSettledResult<unknown>[];
-  assert.equal(outcomes.filter(({ status }) => status === 'rejected').length, 0);
-});
-
 test('a spike whose first writes all time out is brought under control', async (t) => {
   const load = { kind: 'disk', at: 'b', costMs: 10, roundTripMs: 100, timeoutMs: 3_000 } as const;
   const offered = new OfferedLoad(await loadedCluster(t, load));
@@ -122,13 +98,12 @@ test('a command whose group has more time is told of the overload too', async (t
   await assert.rejects(cluster.drive(writing), { code: 'QUEUE_FULL', mayHaveCommitted: false });
 });
 
-for (const [what, passes, load, options] of [
-  ['a command waits behind', false, {}, {}],
-  ['a renewal passes', true, {}, { _isUrgent: true }],
-  ['a command of an earlier release passes', true, { earlier: 'b' }, {}],
+for (const [what, passes, options] of [
+  ['a command waits behind', false, {}],
+  ['a renewal passes', true, { _isUrgent: true }],
 ] as const)
   test(`from a node that cannot store, ${what} the writes that the leader holds`, async (t) => {
-    const cluster = await loadedCluster(t, { kind: 'command', at: 'all', costMs: 10, ...load });
+    const cluster = await loadedCluster(t, { kind: 'command', at: 'all', costMs: 10 });
     cluster.disk.b = 20_000;
     const { loop, write } = must((await busyLeader(cluster)).sites[1], 'b has callers');
     await cluster.drive(loop.run(() => write(1, options)));

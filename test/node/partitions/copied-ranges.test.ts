@@ -143,26 +143,6 @@ test('sessions follow their keys through a split and a merge in memory (slow)', 
   }
 });
 
-test('while the way back to an earlier release is held, a range moves only once it is stored (slow)', async () => {
-  for (const kind of ['split', 'merge']) {
-    await using cluster = await copyingCluster(
-      { partitions: 2, settings: { holdGeneration: 4 } },
-      () => ({ copyRange: () => assert.fail() }),
-    );
-    const node = cluster.node('a');
-    for (const { disk } of cluster.seats.values()) disk.snapshotState = 'full';
-    void Promise.allSettled([
-      kind === 'split' ? node.splitPartition(1) : node.mergePartitions(1, 2),
-    ]);
-    await cluster.run(5 * electionMs);
-    assert.equal(node.partitionMap().changes.length, 1);
-    assert.deepEqual(
-      node.status().partitions.flatMap(({ stopped }) => stopped ?? []),
-      [],
-    );
-  }
-});
-
 test('a borrowed base opens without copyRange; a full disk then fails the start instead of blocking it (slow)', async () => {
   let changes = {};
   await using cluster = await copyingCluster({}, () => changes);

@@ -59,7 +59,6 @@ test('each name gets its partitions once, none is unused, and the first calls wa
   assert.equal(a.status().partitions.at(-1)?.machine, 'tens');
   assert.deepEqual(complaintsOf(cluster), []);
   assert.ok(!cluster.seat('a').observed.some(({ name }) => name === 'replica-released'));
-  assert.deepEqual((await cluster.drive(a.upgradeStatus())).wayBack.generation, 6);
   const pointsToMachines = { code: 'INVALID_ARGUMENT', message: /route\(key, machine\)/ };
   assert.throws(() => a.partitionOf('k'), pointsToMachines);
   await assert.rejects(a.route('k').replicate('t', text('x')), pointsToMachines);
@@ -336,19 +335,6 @@ test('the replicas of a new machine are spread by the replication factor', async
   }
 });
 
-test('a hold of an earlier generation keeps names out of the map', async () => {
-  await using cluster = await namedCluster({ machines: { ones }, holdGeneration: 5 });
-  const call = cluster
-    .node('a')
-    .route('k', ones)
-    .replicate('k', { timeoutMs: 5 * electionMs });
-  await assert.rejects(cluster.drive(call), {
-    code: 'UPGRADE_NEEDED',
-    message: /held to the features/,
-  });
-  assert.equal(cluster.node('a').partitionMap().version, 0);
-});
-
 test('mistakes in the option are refused', async () => {
   await using cluster = nodeCluster({ nodes: 1, machine: undefined });
   const many = Object.fromEntries(Array.from({ length: 65 }, (_, at) => [`m${at}`, counterOf(1)]));
@@ -369,16 +355,10 @@ test('mistakes in the option are refused', async () => {
   assert.throws(() => node.route('k', tens), { code: 'INVALID_ARGUMENT', message: /machines/ });
 });
 
-test('on demand, a name gets its partitions with its first call, and not after a call that was refused (slow)', async () => {
+test('on demand, a name gets its partitions with its first call (slow)', async () => {
   const settings = { machines: { ones, tens }, machinesOnDemand: true };
   await using cluster = await namedCluster(settings);
-  await cluster.restart('c', { ...settings, holdGeneration: 5 });
-  await cluster.run(5 * electionMs);
   const a = cluster.node('a');
-  const sinceMs = cluster.time.monotonicMs();
-  await assert.rejects(cluster.drive(addToAll(a, ones)), { code: 'UPGRADE_NEEDED' });
-  assert.ok(cluster.time.monotonicMs() - sinceMs < electionMs);
-  await cluster.restart('c', settings);
   await cluster.run(12 * electionMs);
   assert.equal(a.partitionMap().version, 0);
   assert.deepEqual((await cluster.drive(a.explain())).findings, []);

@@ -4,7 +4,6 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../../src/base/assert.ts';
 import { counterCluster } from '../../support/counter-cluster.ts';
-import { withoutMap } from '../../support/earlier-version.ts';
 import { electionMs, nodeCluster, text } from '../../support/node-cluster.ts';
 
 test('a machine without ranges can be created and removed, and its split says what is missing (slow)', async () => {
@@ -66,29 +65,6 @@ test('callers on different nodes get different partitions, and the status has th
   assert.throws(() => node.status({ limit: -1 }), { code: 'INVALID_ARGUMENT' });
 });
 
-test('the map does not change before every node is known to be upgraded (slow)', async () => {
-  await using cluster = await counterCluster();
-  const earlier = withoutMap(cluster.network.transport());
-  await cluster.restart('c', { transport: earlier });
-  await cluster.makeLeader('a', 0);
-  const split = (): Promise<unknown> => cluster.drive(cluster.node('b').splitPartition(1));
-  await assert.rejects(split(), {
-    code: 'PARTITION_REFUSED',
-    message: /"c" runs an earlier version/,
-  });
-  await cluster.crash('c');
-  await earlier.close();
-  await cluster.leader(1);
-  await assert.rejects(split(), {
-    code: 'PARTITION_BUSY',
-    message: /c may run an earlier version/,
-  });
-  await cluster.open('c');
-  await cluster.run(electionMs);
-  assert.equal(cluster.node('a').status().mapVersion, 0);
-  await split();
-});
-
 test('a node without any replica changes the partitions, follows the map and keeps it (slow)', async () => {
   await using cluster = await counterCluster({ nodes: 4, firstMembers: 3 });
   const join = [cluster.seat('a').endpoint];
@@ -145,19 +121,6 @@ test('partition 0 makes a checkpoint after 256 versions of the map (slow)', asyn
     electionMs,
   );
   assert.equal((await cluster.restart('a')).partitionMap().version, 256);
-});
-
-test('a node of an earlier version is not admitted once the map has changed', async () => {
-  await using cluster = await counterCluster({ nodes: 2, firstMembers: 1 });
-  await cluster.drive(cluster.node('a').splitPartition(1));
-  const transport = withoutMap(cluster.network.transport());
-  const joining = cluster.open('b', {
-    join: [cluster.seat('a').endpoint],
-    transport,
-    joinTimeoutMs: 500,
-  });
-  await assert.rejects(joining, { code: 'JOIN_TIMEOUT', message: /upgrade this node/ });
-  assert.equal(cluster.node('a').status().roster.length, 1);
 });
 
 test('a call that was aborted changes nothing, also on the leader of partition 0', async () => {

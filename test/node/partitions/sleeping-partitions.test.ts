@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { seededRandom } from '../../../src/base/random.ts';
-import { withoutMap } from '../../support/earlier-version.ts';
 import {
   electionMs,
   type NodeCluster,
@@ -158,20 +157,4 @@ test('all agree on who sleeps after a time in which half of the frames were lost
   }
   cluster.network.dropWhen(undefined);
   await assertSettles(cluster);
-});
-
-test('a peer of an earlier release gets heartbeats, and no pulse (slow)', async () => {
-  await using cluster = await sleeping();
-  await cluster.crash('c');
-  await assertSettles(cluster, 'ab');
-  await cluster.open('c', { transport: withoutMap(cluster.network.transport()) });
-  const kinds = new Set<string>();
-  cluster.network.dropWhen(({ to, frame }) => {
-    if (to === 'c') for (const { kind } of frame.items) kinds.add(kind);
-    return false;
-  });
-  await cluster.run(3 * electionMs);
-  assert.equal(kinds.has('pulse'), false);
-  assert.deepEqual(await talking(cluster), [1, 2]);
-  assert.equal(cluster.node('c').leaderOf(1), 'a');
 });

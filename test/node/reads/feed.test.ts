@@ -6,7 +6,6 @@ import { utf8Text } from '../../../src/base/bytes.ts';
 import type { FeedOptions, KeyMove, KommanderNode } from '../../../src/index.ts';
 import { feedLimits, pageTopic } from '../../../src/node/replica/feed/log-pages.ts';
 import { counterCluster, keys } from '../../support/counter-cluster.ts';
-import { withoutLevel } from '../../support/earlier-version.ts';
 import { codeOf, electionMs, type NodeCluster, text } from '../../support/node-cluster.ts';
 
 /** Collects the data of the entries, and at last `end` or the code of the error. */
@@ -210,18 +209,6 @@ test('a feed ends at its signal, with its partition, and when too many wait', as
   assert.deepEqual(removed, ['UNKNOWN_PARTITION']);
   for (const options of [{ from: 0 }, { from: '1' }, { onMove: 1 }, { timeoutMs: 0 }, 7])
     await assert.rejects(node.entries(1, options as never).next(), { code: 'INVALID_ARGUMENT' });
-});
-
-test('a feed says so when only an earlier release has its partition', async () => {
-  await using cluster = await counterCluster({ nodes: 2 });
-  const { voters } = await cluster.drive(
-    cluster.node('a').createPartition({ replicationFactor: 1 }),
-  );
-  const [holder = ''] = voters;
-  await cluster.restart(holder, { transport: withoutLevel(cluster.network.transport()) });
-  await cluster.run(electionMs);
-  const feed = cluster.node(holder === 'a' ? 'b' : 'a').entries(2);
-  await assert.rejects(cluster.drive(feed.next()), { code: 'UPGRADE_NEEDED' });
 });
 
 test('a query can name the replica that answers (slow)', async () => {

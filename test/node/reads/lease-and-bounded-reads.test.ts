@@ -4,10 +4,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { promiseMsMax } from '../../../src/node/replica/reads/promises.ts';
 import type { ReadOptions } from '../../../src/node/shared/api/calls.ts';
-import type { FrameItem, Transport } from '../../../src/ports/transport.ts';
 import { isolateAtChange } from '../../support/changing-cluster.ts';
 import { counterCluster } from '../../support/counter-cluster.ts';
-import { withoutLevel } from '../../support/earlier-version.ts';
 import {
   electionMs,
   type NodeCluster,
@@ -78,22 +76,6 @@ async function msUntilSuccessor(cluster: NodeCluster): Promise<number> {
   const startMs = cluster.time.monotonicMs();
   await cluster.until(() => ['b', 'c'].some((id) => cluster.node(id).isLeader(1)), 'another leads');
   return cluster.time.monotonicMs() - startMs;
-}
-
-/** A node on this transport lacks the calls of this file, as earlier releases do. */
-function earlierTransport(cluster: NodeCluster): Transport {
-  const transport = cluster.network.transport();
-  const renamed = (item: FrameItem): FrameItem =>
-    item.kind === 'call' && /^(lease|timed)-/.test(item.topic) ? { ...item, topic: '?' } : item;
-  return {
-    ...transport,
-    open: (context) =>
-      transport.open({
-        ...context,
-        receive: (from, lane, frame) =>
-          context.receive(from, lane, { ...frame, items: frame.items.map(renamed) }),
-      }),
-  };
 }
 
 test('reads renew a lease ahead, a few times per lease, and its partition sleeps meanwhile', async () => {
@@ -258,18 +240,6 @@ test('a node without a replica passes the consistency on', async () => {
   assert.ok(!requests.includes('round'));
   await cluster.drive(cluster.node('c').query(1, text('k'), { ...bounded, maxStalenessMs: 0 }));
   assert.ok(requests.includes('round'));
-});
-
-test('beside a node of an earlier release, the quorum is asked instead', async () => {
-  await using cluster = await led();
-  await cluster.restart('b', { transport: withoutLevel(earlierTransport(cluster)) });
-  await cluster.makeLeader('a');
-  await cluster.drive(cluster.node('a').setMembers({ c: 'none' }, { partitions: [1] }));
-  await askForLease(cluster);
-  assert.ok(!(await isAtOnce(cluster)));
-  await cluster.drive(cluster.node('a').transferLeadership(1, 'b'));
-  for (const nodeId of ['a', 'c'])
-    await cluster.drive(cluster.node(nodeId).query(1, text('k'), { ...lease, timeoutMs: 20 }));
 });
 
 test('a node that is cut off serves bounded reads until their bound, whatever its time of day (slow)', async () => {

@@ -124,8 +124,6 @@ for (const [way, save] of Object.entries(saves)) {
     await single.drive(single.node('a').createPartition());
     const createdIndex = await put(single, 'new', 2);
     await assert.rejects(feed(single, lostIndex + 1, { partitionId: 2 }), lost);
-    const { wayBack } = await single.drive(single.node('a').upgradeStatus());
-    assert.equal(wayBack.generation, 6);
     await single.close('a');
 
     const cluster = nodeCluster({ nodes: 2, firstMembers: 1, machine });

@@ -10,7 +10,6 @@ import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import type { Transport } from '../../../src/ports/transport.ts';
 import { textsOf } from '../../support/backups.ts';
 import { counterCluster, keys } from '../../support/counter-cluster.ts';
-import { withoutReports } from '../../support/earlier-version.ts';
 import { type NodeCluster, text } from '../../support/node-cluster.ts';
 import { ledCluster } from '../../support/session-cluster.ts';
 
@@ -63,16 +62,6 @@ test('large writes make smaller groups (slow)', async () => {
   const value = 'x'.repeat(groupLimits.bytesMax / 3);
   await cluster.drive(Promise.all([1, 2, 3, 4].map(() => put(cluster, 'b', value))));
   assert.equal(requestCount(), 2);
-});
-
-test('writes go alone while a member runs an earlier release', async () => {
-  await using cluster = await ledCluster();
-  await cluster.restart('c', { transport: withoutReports(cluster.network.transport()) });
-  const requestCount = await countRequests(cluster);
-  await cluster.drive(Promise.all(['x', 'y', 'z'].map((value) => put(cluster, 'b', value))));
-  assert.equal(requestCount(), 3);
-  const pinned = put(cluster, 'b', 'x', { idempotencyKey: 'k', ifRangeVersion: 0 });
-  assert.deepEqual(await endsOf(cluster, [pinned]), ['UPGRADE_NEEDED']);
 });
 
 test('callers that give up while their group is queued leave it, and the others keep their place (slow)', async () => {

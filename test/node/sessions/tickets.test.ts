@@ -12,7 +12,6 @@ import { EntryKind, proposedEntry } from '../../../src/raft/types.ts';
 import { timestampAfter } from '../../../src/time/timestamp.ts';
 import { textsOf, write } from '../../support/backups.ts';
 import { counterCluster, keys } from '../../support/counter-cluster.ts';
-import { withoutLevel } from '../../support/earlier-version.ts';
 import { type NodeCluster, text } from '../../support/node-cluster.ts';
 import {
   codeOfFailure,
@@ -168,17 +167,6 @@ test('a ticket can be committed before the leader has applied it', async () => {
   const commit = cluster.node('b').commit(await prepare(cluster, { idempotencyKey: 'k' }));
   cluster.time.setTimer(50, gate.resolve);
   assert.equal((await cluster.drive(commit)).repeated, false);
-});
-
-test('a member that goes back to an earlier release does not keep others from deciding a ticket', async () => {
-  await using cluster = await ledCluster();
-  await cluster.drive(cluster.node('a').setMembers({ b: 'none' }, { partitions: [1] }));
-  await cluster.run(100);
-  const ticket = await prepare(cluster);
-  await cluster.restart('c', { transport: withoutLevel(cluster.network.transport()) });
-  await cluster.run(100);
-  await cluster.drive(cluster.node('b').commit(ticket));
-  assert.deepEqual(textsOf(cluster, 'a'), ['p', 'q']);
 });
 
 test('the inspection of a log says what became of a ticket', () => {

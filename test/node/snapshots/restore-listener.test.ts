@@ -9,7 +9,6 @@ import { type KommanderNode, type NodeOptions, openNode } from '../../../src/ind
 import { usualCheckpoint } from '../../../src/node/shared/index.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import { type NodeCluster, nodeCluster } from '../../support/node-cluster.ts';
-import { freePorts } from '../../support/ports.ts';
 import { linkPackages, unpackCommit } from '../../support/release-files.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 import { until } from '../../support/until.ts';
@@ -185,44 +184,30 @@ test('a node in a worker thread keeps the log for its listener too', async (t) =
   assert.equal(statusOf(node).log.keptBy.reason, 'restoreListener');
 });
 
-test('beside release 0.6.0, a listener keeps its log, and both read the checkpoints of the other', async (t) => {
+test('a stored checkpoint without a maker counts as automatic only beyond the default limits', async (t) => {
   const directory = temporaryDirectory(t);
   unpackCommit('df12ee8', directory);
   linkPackages('df12ee8', directory);
   const released = (await import(`${directory}/src/index.ts`)) as { openNode: typeof openNode };
-  const [a, b] = (await freePorts(2)).map((port) => `127.0.0.1:${port}`) as [string, string];
-  const options = { members: { a, b }, trailingEntries: 0, electionTicks: 100, logger() {} };
+  const options = { data: `${directory}/data`, logger() {} };
+  let index: number;
+  {
+    // This release writes the first format of a checkpoint.
+    await using old = await released.openNode({ ...options, trailingEntries: 1_000_000 });
+    await old.waitForLeader(1, patient);
+    old.retain(1, 1, 'the test');
+    ({ index } = await old.checkpoint(1, patient));
+    for (let done = 0; done < dueCount; done++) await old.replicate(1, 'put', data, patient);
+    await old.checkpoint(1, patient);
+  }
   const warnings: string[] = [];
-  await using stack = new AsyncDisposableStack();
-  const [old, present] = await Promise.all([
-    released.openNode({ ...options, nodeId: 'a', data: `${directory}/a` }),
-    openNode({
-      ...options,
-      ...listening,
-      nodeId: 'b',
-      data: `${directory}/b`,
-      logger: ({ level, name }) => void (level === 'warn' && warnings.push(name)),
-    }),
-  ]);
-  for (const node of [old, present]) stack.use(node);
-  const baseOf = (node: KommanderNode): number => statusOf(node).log.checkpointIndex;
-  const lead = (leader: KommanderNode, other: KommanderNode): Promise<void> =>
-    until(`${leader.nodeId} leads`, async () => {
-      if (other.isLeader(1)) await other.transferLeadership(1, leader.nodeId, patient);
-      return leader.isLeader(1);
-    });
-
-  await lead(old, present);
-  const { index } = await old.checkpoint(1, patient);
-  await until('a short log is compacted', () => baseOf(present) === index);
-  for (let done = 0; done < dueCount; done++) await old.replicate(1, 'put', data, patient);
-  await until('the listener warns', () => warnings.includes('checkpoint-ignored'));
-  assert.equal(baseOf(present), index);
-
-  await lead(present, old);
-  // The new leader learns what its follower has stored.
-  await present.replicate(1, 'put', 'last', patient);
-  const last = await present.checkpoint(1, patient);
-  await until('both have it', () => [old, present].every((node) => baseOf(node) === last.index));
-  assert.ok(statusOf(present).compactedIndex > dueCount);
+  await using node = await openNode({
+    ...options,
+    ...listening,
+    trailingEntries: 0,
+    logger: ({ level, name }) => void (level === 'warn' && warnings.push(name)),
+  });
+  await node.read(1, patient);
+  assert.ok(warnings.includes('checkpoint-ignored'));
+  assert.equal(statusOf(node).log.checkpointIndex, index);
 });

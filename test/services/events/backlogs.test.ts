@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { sweepLimits } from '../../../src/services/service/journal-sweep.ts';
 import { follow } from '../../support/counters.ts';
+import { storeStepsAs } from '../../support/earlier-steps.ts';
 import { lowerLimits } from '../../support/lower-limits.ts';
 import { outbox, stores, texts } from '../../support/outbox.ts';
 
@@ -155,25 +156,17 @@ test('the retry of a dead letter is no event that a projection could miss (slow)
   );
 });
 
-test('a journal begins to sweep, and so prevents a downgrade, only once it is large and all members can (slow)', async () => {
-  await using cluster = await outbox({
-    nodes: 3,
-    journal: { keptBytes: 4_096 },
-    settings: { holdGeneration: 13 },
+test('a journal begins to sweep only once it is large (slow)', async (t) => {
+  const kinds = new Set<string>();
+  storeStepsAs(t, (step) => {
+    kinds.add(step.kind);
+    return step;
   });
-  const wayBack = async (): Promise<number> => {
-    await cluster.run(500);
-    return (await cluster.drive(cluster.node('a').upgradeStatus())).wayBack.generation;
-  };
-  await cluster.send('say', texts(6));
-  for (const nodeId of 'ab') await cluster.restart(nodeId, { holdGeneration: 14 });
-  assert.ok((await wayBack()) <= 13);
-  await cluster.restart('c', { holdGeneration: 14 });
-  await cluster.until(() => cluster.node('a').status().state === 'running', 'the start');
-  assert.equal(await wayBack(), 14);
-
-  await using small = await outbox({ journal: { keptBytes: 4_096 } });
-  await small.send('say', texts(5));
-  await small.run(500);
-  assert.ok((await small.drive(small.node('a').upgradeStatus())).wayBack.generation <= 13);
+  await using cluster = await outbox({ journal: { keptBytes: 4_096 } });
+  await cluster.send('say', texts(5));
+  await cluster.run(500);
+  assert.ok(!kinds.has('sweep'));
+  await cluster.send('say', texts(1));
+  await cluster.run(500);
+  assert.ok(kinds.has('sweep'));
 });

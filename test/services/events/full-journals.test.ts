@@ -2,9 +2,10 @@
 // earlier release gets the present rules.
 
 import assert from 'node:assert/strict';
-import { test } from 'node:test';
+import { type TestContext, test } from 'node:test';
 import { thresholds } from '../../../src/base/thresholds.ts';
 import { follow } from '../../support/counters.ts';
+import { storeStepsAs, withFirstJournal } from '../../support/earlier-steps.ts';
 import { outbox, stores, texts } from '../../support/outbox.ts';
 
 type Cluster = Awaited<ReturnType<typeof outbox>>;
@@ -97,51 +98,58 @@ test('a consumer is stuck when one event has waited for long, also in a partitio
   assert.deepEqual(await cluster.findings(), ['consumer-stuck warning']);
 });
 
-/** A cluster whose journal has the rules of generation 6, and one of whose nodes holds them. */
-async function heldCluster(): Promise<Cluster> {
-  const cluster = await outbox({ nodes: 3, settings: { holdGeneration: 6 } });
+/** A cluster whose log begins with the first format of the journal, and has a consumer. */
+async function firstFormatCluster(t: TestContext): Promise<Cluster> {
+  const end = storeStepsAs(t, withFirstJournal);
+  // The step that guards consumers would convert the journal at once.
+  const cluster = await outbox({ nodes: 3, settings: { holdGeneration: 14 } });
   await leaveConsumer(cluster);
-  for (const nodeId of 'ab') await cluster.restart(nodeId, { holdGeneration: 7 });
+  end();
+  for (const nodeId of 'abc') await cluster.restart(nodeId);
   await cluster.leader(1);
   return cluster;
 }
 
-async function wayBack(cluster: Cluster): Promise<number> {
-  return (await cluster.drive(cluster.node('a').upgradeStatus())).wayBack.generation;
+function formatOf(cluster: Cluster): unknown {
+  return cluster.seat('a').layers?.replicas.partitions.get(1)?.versionState?.facts.journal;
 }
 
-test('a journal keeps the earlier rules while a member holds them, and a consumer waits for the upgrade (slow)', async () => {
-  await using cluster = await heldCluster();
+test('a journal in the first format is converted for a consumer with attempts (slow)', async (t) => {
+  await using cluster = await firstFormatCluster(t);
+  assert.notEqual(formatOf(cluster), 'upgraded');
+  const { seen } = cluster.consume(() => {}, { consumer: 'new', from: 'now' });
+  await cluster.run(700);
+  await cluster.send('say', ['a2']);
+  await cluster.until(() => seen.length > 0, 'the consumer runs');
+  assert.deepEqual([seen, formatOf(cluster)], [['a2#1'], 'upgraded']);
+  assert.equal((await cluster.drive(cluster.node('a').verify(1))).outcome, 'equal');
+});
+
+test('in the first format, refusals push events out of the journal, also in a replay (slow)', async (t) => {
+  await using cluster = await firstFormatCluster(t);
+  const end = storeStepsAs(t, (step) => (step.kind === 'journal' ? undefined : step));
   await cluster.send('say', ['a1']);
   for (let round = 0; round < 3; round++) {
     await cluster.send('deny', texts(20));
     await cluster.run(100);
   }
   assert.equal(await mailsOf(cluster), 'CURSOR_GONE');
-  const errors: { code?: string }[] = [];
-  const onError = (error: unknown) => errors.push(error as Error & { code: string });
-  const options = { consumer: 'new', from: 'now', timeoutMs: 500, onError } as const;
-  const { seen } = cluster.consume(() => {}, options);
-  await cluster.run(700);
-  await cluster.send('say', ['a2']);
-  assert.deepEqual([errors[0]?.code, seen, await wayBack(cluster)], ['UPGRADE_NEEDED', [], 6]);
-  await cluster.restart('c', { holdGeneration: 7 });
-  await cluster.until(() => seen.length > 0, 'the consumer runs');
-  assert.deepEqual([seen, await wayBack(cluster)], [['a2#1'], 7]);
+  end();
+  await cluster.restart('a');
+  await cluster.leader(1);
+  assert.equal(await mailsOf(cluster), 'CURSOR_GONE');
   assert.equal((await cluster.drive(cluster.node('a').verify(1))).outcome, 'equal');
 });
 
-test('the upgrade of the nodes leaves a journal as it is, until refusals crowd it (slow)', async () => {
-  await using cluster = await heldCluster();
-  await cluster.restart('c', { holdGeneration: 7 });
-  await cluster.leader(1);
+test('a journal in the first format stays as it is, until refusals crowd it (slow)', async (t) => {
+  await using cluster = await firstFormatCluster(t);
   await cluster.send('say', ['a1']);
   await cluster.send('deny', texts(1));
   await cluster.run(300);
-  assert.equal(await wayBack(cluster), 6);
+  assert.notEqual(formatOf(cluster), 'upgraded');
   for (let round = 0; round < 3; round++) {
     await cluster.send('deny', texts(20));
     await cluster.run(100);
   }
-  assert.deepEqual([await mailsOf(cluster), await wayBack(cluster)], [['a1'], 7]);
+  assert.deepEqual([await mailsOf(cluster), formatOf(cluster)], [['a1'], 'upgraded']);
 });

@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import { createClient } from '../../../src/client/with-recipes.ts';
 import { command, defineMachine, query, unchecked } from '../../../src/index.ts';
 import { audit, bankIn, firstBalance } from '../../support/bank.ts';
+import { storeStepsAs, withFirstJournal } from '../../support/earlier-steps.ts';
 import { namedCluster } from '../../support/named-cluster.ts';
 import { electionMs, nodeCluster } from '../../support/node-cluster.ts';
 import { portCluster, portTokens } from '../../support/real-nodes.ts';
@@ -38,18 +39,15 @@ const chain = defineMachine({
   queries: { all: query({ combine: (parts: object[][]) => parts.flat() }, (state) => [...state]) },
 });
 
-test('messages wait while a node is held to an earlier release, which they do not end', async () => {
+test('a message from a journal in the first format is delivered once, also after a replay', async (t) => {
+  const end = storeStepsAs(t, withFirstJournal);
   const bank = bankIn('memory');
-  await using cluster = await namedCluster({ machines: { bank }, holdGeneration: 6 }, { nodes: 1 });
-  const { transfer, account } = cluster.node('a').service(bank);
-  const options = { waitForMessages: true, timeoutMs: 5 * electionMs };
-  await assert.rejects(cluster.drive(transfer({ from: 'x', to: 'y', amount: 1 }, options)), {
-    code: 'WAIT_TIMEOUT',
-    mayHaveCommitted: true,
-  });
-  assert.equal(await cluster.drive(account('y')), undefined);
-  assert.equal((await cluster.drive(cluster.node('a').upgradeStatus())).wayBack.generation, 6);
-  await cluster.restart('a', { holdGeneration: 7 });
+  await using cluster = await namedCluster({ machines: { bank } }, { nodes: 1 });
+  const { transfer, all } = cluster.node('a').service(bank);
+  await cluster.drive(all());
+  end();
+  await cluster.drive(transfer({ from: 'x', to: 'y', amount: 1 }));
+  await cluster.restart('a');
   const after = cluster.node('a').service(bank);
   await cluster.drive(after.transfer({ from: 'x', to: 'y', amount: 7 }, { waitForMessages: true }));
   assert.deepEqual(

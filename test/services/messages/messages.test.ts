@@ -231,9 +231,13 @@ test('a deployment that changes or swaps names is refused, and waiting messages 
       queries: first.queries,
     });
   const machines = { author, board: first, wall: named('wall') };
-  await using cluster = await testCluster({ nodes: 1, machines, holdGeneration: 6 });
+  await using cluster = await testCluster({ nodes: 1, machines });
   const { write } = cluster.node().service(author);
   await write({ from: 'a', note: { to: 'x' } });
+  assert.equal(
+    (await cluster.node().service(first).notes('x', { consistency: 'local' }))?.length ?? 0,
+    0,
+  );
   for (const [changed, message] of [
     [{ board: named('plank') }, /has "board", whose definition has the name "plank"/],
     [{ board: named('wall'), wall: named('board') }, /whose definition has the name "wall"/],
@@ -247,7 +251,7 @@ test('a deployment that changes or swaps names is refused, and waiting messages 
     cluster.restart('a', { machines: renamed, stateMachine: renamed.plank }),
     /stateMachine is a service with the name "plank"/,
   );
-  const sound = { machines, stateMachine: undefined, holdGeneration: undefined };
+  const sound = { machines, stateMachine: undefined };
   const node = await cluster.restart('a', sound);
   await cluster.advance(1_000);
   assert.deepEqual(await node.service(first).notes('x'), ['-']);

@@ -19,7 +19,6 @@ import {
   serviceStepOf,
   serviceStepType,
 } from '../../../src/ports/service-steps.ts';
-import { withoutTurns } from '../../support/earlier-version.ts';
 import { electionMs, type NodeCluster } from '../../support/node-cluster.ts';
 import { countedCluster, keys, v1, v2 } from '../../support/versioned-machines.ts';
 
@@ -196,31 +195,6 @@ test('a node that is restarted in its trial gives up its turn (slow)', async () 
   await cluster.restart(busy, { stateMachine: v1 });
   await cluster.run((underWayLimits.heardElectionsMax + 2) * electionMs);
   assert.deepEqual((await statusAt(cluster, other)).progress?.running, []);
-});
-
-test('the leader knows that a node of an earlier release is busy with the migration (slow)', async () => {
-  await using cluster = await countedCluster();
-  const bench = benchOf(cluster, 'blocking');
-  await bench.deploy('a');
-  await bench.deploy('b', { transport: withoutTurns(cluster.network.transport()) });
-  await cluster.makeLeader('a', 1);
-  await bench.deploy('c');
-  await cluster.until(() => bench.trying.has('b'), 'the trial on b');
-  await cluster.run(4 * electionMs);
-  assert.match((await statusAt(cluster, 'a')).heldBackBy[0]?.message ?? '', /"b" has been busy/);
-  bench.switchMs = 20 * electionMs;
-  await cluster.until(() => bench.ledCounts.length === 3, 'the last trial');
-  const leader = await cluster.leader(1);
-  const { lastIndex } = cluster.node(leader).status().partitions[1] ?? assert.fail();
-  await cluster.until(
-    () => (cluster.node('c').status().partitions[1]?.commitIndex ?? 0) > lastIndex,
-    'the switch',
-  );
-  await cluster.run(electionMs / 2);
-  cluster.seat('b').clock?.pause();
-  await cluster.run(5 * electionMs);
-  assert.match((await statusAt(cluster, 'c')).heldBackBy[0]?.message ?? '', /"b" has been busy/);
-  cluster.seat('b').clock?.resume();
 });
 
 test('the status follows the trials and a switch that outlasts every timeout (slow)', async () => {

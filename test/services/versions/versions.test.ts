@@ -343,31 +343,6 @@ test('a cluster is recovered from a node that has not stored its switch (slow)',
   assert.deepEqual(await countsAt(fresh, 'b'), [100]);
 });
 
-test('holdGeneration holds a switch and a first version, and their use prevents a downgrade', async () => {
-  const next = defineMachine({
-    version: 2,
-    previous: other,
-    initial: () => new Map<string, number>(),
-    keyed: true,
-    commands: { reset: v2.commands.reset as never },
-  }) as never as typeof v2;
-  const settings = { stateMachine: next, holdGeneration: 5 };
-  await using cluster = nodeCluster({ nodes: 1, settings });
-  await cluster.openAll();
-  const wayBack = async () => (await cluster.drive(cluster.node('a').upgradeStatus())).wayBack;
-  await assertRefused(cluster, 'a', /"a" has the option holdGeneration/, next);
-  assert.deepEqual((await wayBack()).endedBy, []);
-  await cluster.restart('a', { holdGeneration: 6 });
-  assert.equal(await reset(cluster, 'a', next), false);
-  await cluster.restart('a', { holdGeneration: 6 });
-  assert.ok((await wayBack()).endedBy.includes('services'));
-
-  await using held = nodeCluster({ nodes: 1, settings: { ...settings, stateMachine: v1 } });
-  await held.openAll();
-  const adding = held.node('a').service(v1).add({ key }, { retry: false });
-  await assert.rejects(held.drive(adding), { code: 'UPGRADE_NEEDED', message: /holdGeneration/ });
-});
-
 test('a call that fails while its node waits for a readmission does not fail the later ones (slow)', async () => {
   await using cluster = await countedCluster();
   await deploy(cluster, v2);

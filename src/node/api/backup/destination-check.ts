@@ -11,11 +11,9 @@ import type { Mark } from '../../../backup/memory.ts';
 import type { Objects } from '../../../backup/objects.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import { messageOf } from '../../../base/thrown.ts';
-import { partitionOf } from '../../replica/index.ts';
-import { clusterIdOf, messageText, nowMs } from '../../shared/index.ts';
+import { messageText, nowMs } from '../../shared/index.ts';
 import type { Continuous, Watch } from '../state/backup.ts';
 import type { Api } from '../state/context.ts';
-import { noteSummary } from './memory.ts';
 
 /**
  * The pauses after a check, by its outcome: the record was found (`agreed`), the check `failed`, or
@@ -29,25 +27,17 @@ const trustMs = 2 * pausesMs.agreed;
 /**
  * Begins a check if one is due. The caller has just heard from the shipper, so the mark (the
  * fingerprint of the backup's last record) is up to date.
- *
- * @param reportedSequence the number of the newest record, from a shipper whose release makes no
- *   marks
  */
-export function checkDestinationIfDue(
-  api: Api,
-  continuous: Continuous,
-  reportedSequence?: number,
-): void {
+export function checkDestinationIfDue(api: Api, continuous: Continuous): void {
   const { watch, localState } = continuous;
   const [mark] = localState.summary.marks;
-  const expected = reportedSequence ?? mark;
-  if (expected === undefined || nowMs(api) < watch.dueMs) return;
+  if (mark === undefined || nowMs(api) < watch.dueMs) return;
   watch.dueMs = Infinity;
-  void runCheck(api, continuous, expected);
+  void runCheck(api, continuous, mark);
 }
 
 /** Never rejects. */
-async function runCheck(api: Api, continuous: Continuous, expected: Mark | number): Promise<void> {
+async function runCheck(api: Api, continuous: Continuous, mark: Mark): Promise<void> {
   const { watch, settings, code: backupModule } = continuous;
   const startMs = nowMs(api);
   const { clock } = api.settings;
@@ -58,12 +48,7 @@ async function runCheck(api: Api, continuous: Continuous, expected: Mark | numbe
     mayRetry: () => false,
   };
   try {
-    if (typeof expected !== 'number')
-      await backupModule.checkMark(objects, expected, watch.seenMark);
-    const mark =
-      typeof expected === 'number'
-        ? await adoptLegacyRecord(api, continuous, objects, expected)
-        : expected;
+    await backupModule.checkMark(objects, mark, watch.seenMark);
     noteDestinationVerified(watch, mark, startMs);
   } catch (error) {
     // The failure is outdated if this node has written a record meanwhile, or is closing.
@@ -79,28 +64,6 @@ async function runCheck(api: Api, continuous: Continuous, expected: Mark | numbe
     watch.isRefused = isRefused;
     watch.dueMs = nowMs(api) + (isRefused ? pausesMs.refused : pausesMs.failed);
   }
-}
-
-/**
- * A shipper of an earlier release makes no marks. So this node reads the newest record and stores a
- * mark for it, with which it can continue the backup if it becomes the shipper.
- */
-async function adoptLegacyRecord(
-  api: Api,
-  continuous: Continuous,
-  objects: Objects,
-  sequence: number,
-): Promise<Mark> {
-  const { code: backupModule } = continuous;
-  const { raft } = partitionOf(api.replicas, 0);
-  const term = raft.currentTerm;
-  const clusterId = clusterIdOf(api.cluster.genesis);
-  const mark = await backupModule.fetchMark(objects, { clusterId, sequence });
-  // In a later term there is another shipper, whose marks count.
-  if (raft.currentTerm !== term) return mark;
-  const marks = backupModule.withMark(continuous.localState.summary.marks, mark);
-  noteSummary(api, continuous, { marks, needs: undefined }, term);
-  return mark;
 }
 
 /** Notes that the destination had the record of this mark at a time of the monotonic clock. */

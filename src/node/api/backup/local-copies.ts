@@ -52,8 +52,6 @@ import { closedDatabaseOf } from './closed-database.ts';
 export interface BackupWork {
   readonly api: Api;
   readonly signal: AbortSignal | undefined;
-  /** The entries up to a later cut will be added, so a copy need not be the latest. */
-  readonly isForCut?: boolean;
   /**
    * The backup is a continuous one. It holds its copies only after the cut is taken, so the cut may
    * be taken while a split or merge pauses its ranges.
@@ -94,8 +92,9 @@ export async function catchUpLocally(
   const { api } = work;
   checkOpen(api);
   const partition = partitionOf(api.replicas, partitionId);
-  // A sleeping partition is read locally, because a linearizable read could wake it.
-  const isAsleep = work.isForCut === true && partition.quiescence.sleep !== undefined;
+  // A sleeping partition is read locally, because a linearizable read could wake it. The entries up
+  // to a later cut will be added, so a copy need not be the latest.
+  const isAsleep = partition.quiescence.sleep !== undefined;
   const consistency = isAsleep ? 'local' : 'linearizable';
   const read = { ...backupCallLimits(work), consistency, mayForward: true } as const;
   const position = await readHere(api.replicas, partition, read, rangeVersion);
@@ -105,7 +104,7 @@ export async function catchUpLocally(
   return position;
 }
 
-export function isCopiedAsLog({ machine }: Partition): boolean {
+function isCopiedAsLog({ machine }: Partition): boolean {
   return machine?.snapshot === undefined;
 }
 

@@ -24,7 +24,6 @@ import {
   versioned,
   whole,
 } from '../../../base/codec.ts';
-import { isKommanderError } from '../../../base/errors.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
 import { partitionCountMax } from '../../../cluster/hash-ranges.ts';
 import { isRetired } from '../../../cluster/partition-map.ts';
@@ -32,13 +31,7 @@ import type { Timestamp } from '../../../ports/clock.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { roundTripLimits } from '../../control/index.ts';
-import {
-  callPeer,
-  connectedIds,
-  isUnknownCall,
-  type Topic,
-  tryCallPeer,
-} from '../../peers/index.ts';
+import { connectedIds, type Topic, tryCallPeer } from '../../peers/index.ts';
 import { scheduleTurn, storeMeta } from '../../replica/index.ts';
 import { decodeMetadata, limitsOf, metaKeys, nowMs } from '../../shared/index.ts';
 import type { Continuous, MemberKeep, Repair, Survey } from '../state/backup.ts';
@@ -98,7 +91,7 @@ export const surveyDigestTopic: Topic<void, SurveyDigest, Api> = {
   },
 };
 
-/** Exchanges the survey with all running members. Those of earlier releases give no answer. */
+/** Exchanges the survey with all running members. */
 export async function surveyMembers(api: Api, continuous: Continuous): Promise<void> {
   const { control, peers } = api;
   learn(api, continuous, emptySurvey);
@@ -106,16 +99,13 @@ export async function surveyMembers(api: Api, continuous: Continuous): Promise<v
   // Repairs stay as long as their partitions, so they are sent only to a member that differs.
   const digest = request.repairs.length > 0 ? digestOf(request) : undefined;
   const limits = () => roundTripLimits({ control, limits: limitsOf(api, {}) });
-  const mayDiffer = (peer: NodeId): Promise<boolean> =>
-    callPeer(peers, peer, { topic: surveyDigestTopic, request: undefined, limits: limits() }).then(
-      (answer) => answer.digest !== digest,
-      (error: unknown) => {
-        if (!isKommanderError(error)) throw error;
-        return isUnknownCall(error);
-      },
-    );
+  const differs = async (peer: NodeId): Promise<boolean> => {
+    const call = { topic: surveyDigestTopic, request: undefined, limits: limits() };
+    const answer = await tryCallPeer(peers, peer, call);
+    return answer !== undefined && answer.digest !== digest;
+  };
   const exchange = async (peer: NodeId): Promise<Survey | undefined> =>
-    digest === undefined || (await mayDiffer(peer))
+    digest === undefined || (await differs(peer))
       ? await tryCallPeer(peers, peer, { topic: surveyTopic, request, limits: limits() })
       : undefined;
   for (const answer of await Promise.all(connectedIds(peers).map(exchange)))
@@ -190,7 +180,7 @@ export function sourceTag(
 
 /**
  * Whether the partition was repaired since the base was copied, or the base's source was readmitted
- * or removed, which discards its state too. The bases of earlier releases name no source.
+ * or removed, which discards its state too. The first format of a base's name has no source.
  */
 export function isOutdated(api: Api, continuous: Continuous, { name, partitionId }: Base): boolean {
   const [, replicaId, repair = '0'] = /-from-(\d+)-r([\da-z]+)-/.exec(name) ?? [];

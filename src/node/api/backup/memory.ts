@@ -7,7 +7,7 @@
 // `localState` is the copy in RAM, and `persistedState` the one on disk. Only the shipper adds to
 // the memory, and it gives each change a rising stamp (its term and a counter). So two nodes'
 // copies are merged by keeping the later summary and the cuts of both. The memory is not kept in a
-// Raft log: a write there would wake a partition, and earlier releases could not read the entry.
+// Raft log: a write there would wake a partition.
 
 import type { Cut, KeptCut, Stamp, Summary } from '../../../backup/memory.ts';
 import { assert } from '../../../base/assert.ts';

@@ -59,7 +59,7 @@ interface HoldName {
 export function catchUpOnLeader(work: BackupWork, request: VersionedRange): Promise<CaughtUp> {
   const { api } = work;
   const limits = roundTripLimits({ control: api.control, limits: backupCallLimits(work) });
-  const call = { topic: work.isForCut ? locateTopic : catchUpTopic, request, limits };
+  const call = { topic: locateTopic, request, limits };
   const partition = partitionOf(api.replicas, request.partitionId);
   return callLeader(api.replicas, partition, call).catch(throwWithoutEffect);
 }
@@ -165,18 +165,11 @@ const holdName = { partitionId: whole, holdId: whole };
 const positionFields = { index: whole, term: whole, timestamp: whole };
 const parts = list(record<SnapshotPart>({ name: text, byteLength: whole }), 64);
 
-const catchUpTopic: Topic<VersionedRange, CaughtUp, Api> = {
-  name: 'backup-catch-up',
+const locateTopic: Topic<VersionedRange, CaughtUp, Api> = {
+  name: 'backup-locate',
   request: record<VersionedRange>({ partitionId: whole, rangeVersion: whole }),
   response: record<CaughtUp>({ nodeId: text, index: whole, term: whole }),
   answer: (api, range) => catchUpAsLeader({ api, signal: undefined }, range),
-};
-
-/** As `catchUpTopic`, for a backup with a cut: it does not wake a sleeping partition. */
-const locateTopic: typeof catchUpTopic = {
-  ...catchUpTopic,
-  name: 'backup-locate',
-  answer: (api, range) => catchUpAsLeader({ api, signal: undefined, isForCut: true }, range),
 };
 
 async function catchUpAsLeader(work: BackupWork, range: VersionedRange): Promise<CaughtUp> {
@@ -258,7 +251,6 @@ const freeTopic: Topic<HoldName, void, Api> = {
 };
 
 export const backupTopics: readonly Topic<unknown, unknown, Api>[] = [
-  catchUpTopic,
   locateTopic,
   holdTopic,
   holdWithLogTopic,

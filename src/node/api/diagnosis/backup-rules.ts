@@ -23,8 +23,7 @@ function keepFindings({ to, keep, keeps, keepAmbiguity, isSurveyOverdue }: Backu
   if (periodsMs.size <= 1 && !periodsMs.has(Infinity) && !(hasUnknown && isSurveyOverdue))
     return [];
   const evidence = [...keeps].map(([nodeId, keepMs]) => {
-    if (keepMs === undefined)
-      return `node ${nodeId} has not told its period: it is down, or runs an earlier release`;
+    if (keepMs === undefined) return `node ${nodeId} has not told its period: it is down`;
     return `node ${nodeId} has ${keepMs === Infinity ? 'an ambiguous period' : periodText(keepMs)}`;
   });
   return [
@@ -34,7 +33,7 @@ function keepFindings({ to, keep, keeps, keepAmbiguity, isSurveyOverdue }: Backu
       summary: `the members do not name one clear period, so the backup in ${to} keeps ${keep}`,
       evidence: [...evidence, ...(keepAmbiguity === undefined ? [] : [keepAmbiguity])],
       nextStep:
-        'Give every node the same `backup.keep` (--backup-keep), with a clear unit, as in 180d or 6min. Start, upgrade or remove a member that has not told its period.',
+        'Give every node the same `backup.keep` (--backup-keep), with a clear unit, as in 180d or 6min. Start or remove a member that has not told its period.',
     },
   ];
 }

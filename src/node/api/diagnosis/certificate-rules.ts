@@ -62,8 +62,7 @@ export function certificateFindings(facts: Facts): Finding[] {
 /** The certificates of one node that have expired, or will soon. */
 function expiryFindings(report: NodeReport, known: CertificateReport | undefined): Finding[] {
   const { nodes, http } = known ?? {};
-  // A node of an earlier release, or with another kind of transport, reports only when its own
-  // certificate expires.
+  // A node with another kind of transport reports only when its own certificate expires.
   const basicExpiry = report.certificate && {
     ...report.certificate,
     role: 'own' as const,

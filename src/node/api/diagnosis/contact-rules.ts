@@ -8,10 +8,11 @@
 // - the network between two nodes, if a peer does not answer one node but another reaches it;
 // - otherwise the peer.
 
+import { oldestGeneration, releaseVersion } from '../../../base/release.ts';
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, emptiedFinding, few, listed } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { causeOfFailure, type FailureCause, failureText } from '../../peers/index.ts';
+import { causeOfFailure, type FailureCause, failureText, tooOldAdvice } from '../../peers/index.ts';
 import type { ConnectionReport, Finding, NodeReport } from '../../shared/index.ts';
 import { expiredFinding, findingCauses, otherDirectoryFinding } from '../../shared/index.ts';
 import type { Facts } from './facts.ts';
@@ -45,9 +46,10 @@ export function contactFindings(facts: Facts): Finding[] {
     ([peer]) => !hasContactWith(facts.ownReport, peer),
   );
   const successors = successorsOf(facts);
+  const { tooOldPeers = new Map<NodeId, number>() } = facts;
   const complaints = facts.reports
     .flatMap(complaintsOf)
-    .filter(({ peer }) => !successors.has(peer))
+    .filter(({ peer }) => !successors.has(peer) && !tooOldPeers.has(peer))
     .filter(({ peer }) => !busy.some(([nodeId]) => nodeId === peer))
     .filter(({ peer, cause }) => cause !== 'node-unreachable' || !blocked.includes(peer))
     .filter(({ peer }) => members.has(peer) && !expired.includes(peer))
@@ -59,6 +61,7 @@ export function contactFindings(facts: Facts): Finding[] {
   if (askedNodeAtFault !== undefined) return [...addresses, askedNodeAtFault];
   const findings = [
     ...addresses,
+    ...[...tooOldPeers].map(tooOldFinding),
     ...busy.map(busyFinding),
     ...[...successors].map(replacedFinding),
   ];
@@ -137,6 +140,17 @@ function replacedFinding([nodeId, successor]: readonly [NodeId, NodeId]): Findin
     summary: `node ${nodeId} is down, and another node has its address`,
     evidence: [`the member ${successor} answers there`],
     nextStep: `Start it with its data directory at another address. If it is gone permanently and a quorum is left: \`kommander members remove ${nodeId}\`.`,
+  };
+}
+
+function tooOldFinding([nodeId, generation]: readonly [NodeId, number]): Finding {
+  return {
+    cause: 'upgrade-needed',
+    severity: 'critical',
+    nodeId,
+    summary: `node ${nodeId} is cut off, because its release is too old to work beside ${releaseVersion}`,
+    evidence: [`it has generation ${generation}, and needs at least ${oldestGeneration}`],
+    nextStep: `${tooOldAdvice}.`,
   };
 }
 

@@ -29,8 +29,6 @@ export type StoreReport = { readonly partitionId: PartitionId } & (
   | StoreTroubleReport
   /** It may have diverged, because a command had another outcome on it than on a peer. */
   | ({ readonly kind: 'doubted'; readonly message: string } & RebuildReport)
-  /** An administrator has skipped an entry, and the release of this peer is too old to do so. */
-  | { readonly kind: 'cutOff'; readonly peerId: NodeId }
   /** A log without a state machine has skipped entries that its program listens for. */
   | { readonly kind: 'missed'; readonly message: string }
   /** The program's saved state may lack a delivered entry; of partition 0 for `systemEntry`. */
@@ -98,7 +96,7 @@ export interface CertificateReport {
   readonly refusals: readonly { readonly peer: NodeId; readonly problem: CertificateProblem }[];
 }
 
-/** The options of one member. Release 0.7.0 tells no `removeAfterMs`. */
+/** The options of one member. */
 export interface VoterOptions {
   readonly nodeId: NodeId;
   readonly voters: number;
@@ -127,6 +125,8 @@ export interface Facts {
   readonly reports: readonly NodeReport[];
   /** The members that should have reported and have not. Empty if no peer was to be asked. */
   readonly missingReports: ReadonlyMap<NodeId, Absence>;
+  /** The connected members that are cut off for the age of their releases, with their generations. */
+  readonly tooOldPeers?: ReadonlyMap<NodeId, number>;
   /**
    * The partitions that were asked about, each with the reports of its replicas. Followers that are
    * healthy may be missing.

@@ -99,7 +99,6 @@ function errorText({ name, message, stack = '' }: Error): string {
   return frame === undefined ? what : `${what}, at ${messageText(frame)}`;
 }
 
-/** A node of an earlier release refuses this call, so none of its incidents become findings. */
 export const incidentsTopic: Topic<void, readonly IncidentReport[], Api> = {
   name: 'diagnosis.incidents',
   callLimit: 'diagnosis',

@@ -10,7 +10,6 @@ import type { Api } from '../state/context.ts';
 import type { NodeNotes, StrandedReport } from './facts.ts';
 import { strandedReports, strandedReportsMax } from './stranded-rules.ts';
 
-/** A node of an earlier release refuses this call. */
 export const notesTopic: Topic<void, NodeNotes, Api> = {
   name: 'diagnosis.notes',
   callLimit: 'diagnosis',

@@ -18,7 +18,6 @@ const remedies: Readonly<Record<Overload['limitedBy'], string>> = {
   replication: 'Write less, or check the CPU load, the network and the disks of the voters.',
 };
 
-/** A node of an earlier release refuses this call. */
 export const overloadTopic: Topic<void, readonly Overload[], Api> = {
   name: 'diagnosis.overload',
   callLimit: 'diagnosis',

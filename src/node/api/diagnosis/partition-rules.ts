@@ -39,6 +39,7 @@ const causesOfLoss: readonly FindingCause[] = [
 /** Nodes with these causes are out of reach, but may have a quorum among themselves. */
 const causesOfIsolation: readonly FindingCause[] = [
   'node-unreachable',
+  'upgrade-needed',
   'wrong-secret',
   'connection-dropped',
   'node-mismatched',

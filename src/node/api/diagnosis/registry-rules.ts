@@ -7,7 +7,6 @@ import { type Finding, messageText } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import type { Facts } from './facts.ts';
 
-/** A node of an earlier release refuses this call. */
 export const registryTopic: Topic<void, string | undefined, Api> = {
   name: 'diagnosis.registry',
   callLimit: 'diagnosis',

@@ -132,7 +132,7 @@ function stuckFindings({ nodeId, rangeChanges, electionMs }: NodeReport): Findin
 }
 
 const absenceTexts: Readonly<Record<Absence, string>> = {
-  'earlier-release': 'it runs an earlier release, which makes no reports',
+  'earlier-release': 'its release is too old',
   'not-connected': 'there is no contact with it at the moment',
   'no-answer': 'it is connected, but no report came in time',
 };
@@ -144,6 +144,6 @@ function absenceFinding(nodeId: NodeId, absence: Absence): Finding {
     nodeId,
     summary: `node ${nodeId} gave no report, so its disk, clock and replicas were not checked`,
     evidence: [absenceTexts[absence]],
-    nextStep: `Ask it directly: \`kommander ${absence === 'earlier-release' ? 'status' : 'explain'} --url URL\`.`,
+    nextStep: 'Ask it directly: `kommander explain --url URL`.',
   };
 }

@@ -9,7 +9,7 @@ import type { Finding } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import { type Facts, votersOf } from './facts.ts';
 
-/** Asks a member for the name of its runtime. Releases up to 0.7.0 do not answer. */
+/** Asks a member for the name of its runtime. */
 export const runtimeTopic: Topic<void, string, Api> = {
   name: 'diagnosis.runtime',
   callLimit: 'diagnosis',

@@ -1,6 +1,5 @@
 // Reports a node's memory use, the sizes and problems of its replicas' states, its clock jumps and
-// its zone, for diagnosis. These facts have a peer call of their own, because the wire format of
-// the other facts is frozen by an earlier release.
+// its zone, for diagnosis.
 
 import {
   type Codec,

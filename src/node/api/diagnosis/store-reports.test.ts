@@ -28,7 +28,6 @@ test('each kind of report is sent as earlier releases send it, and read back', (
       { partitionId: 2, kind: 'doubted', message: 'm', isGivenUp: true, failure: 'f' },
       { isGivenUp: true, failure: 'f' },
     ],
-    [{ partitionId: 2, kind: 'cutOff', peerId: 'b' }, { message: 'b' }],
     [{ partitionId: 2, kind: 'missed', message: 'm' }, {}],
     [{ partitionId: 2, kind: 'sessions', message: 'm' }, {}],
     [{ partitionId: 2, kind: 'untaken', message: 'm', isCompacted: true }, { isGivenUp: true }],

@@ -11,8 +11,6 @@ import { partitionFields } from './partition-rules.ts';
 const expectedObstacles: ReadonlySet<VersionObstacle['reason']> = new Set([
   'olderCode',
   'holdVersions',
-  'holdGeneration',
-  'earlierRelease',
   'unanswered',
 ]);
 

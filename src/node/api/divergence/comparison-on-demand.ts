@@ -3,12 +3,11 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { isUnknownCall, retry, retryOn } from '../../peers/index.ts';
+import { retry, retryOn } from '../../peers/index.ts';
 import {
   absenceReason,
   callLeader,
   compareTopic,
-  earlierRelease,
   outcomes,
   partitionOf,
   uncompared,
@@ -69,7 +68,7 @@ export async function verifyOne(
     checkOpen(api);
     const nodeId = isKommanderError(error, 'PEER_UNAVAILABLE') ? error.details.peer : undefined;
     const absence = error.code === 'NO_LEADER' && absenceReason(api.replicas, partitionId);
-    const reason = absence || (isUnknownCall(error) ? earlierRelease : error.message);
+    const reason = absence || error.message;
     return { ...uncompared(partitionId), outcome: 'incomplete', skipped: [{ nodeId, reason }] };
   }
 }

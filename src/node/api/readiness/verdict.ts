@@ -173,8 +173,8 @@ function membershipProblem(api: Api, hasReplicas: boolean): string | undefined {
     return 'the node is leaving the cluster';
   if (isGettingReplicas(api.peers)) return 'the node is joining: it still gets its replicas';
   if (hasReplicas) return undefined;
-  // A node without replicas serves its clients through its peers. But while the partition map is
-  // still at its initial version, those may run a release that cannot serve keys for it.
+  // A node without replicas serves its clients through its peers. But while the partition map has
+  // never changed, no partition is placed on some nodes only, so the node is meant to have them.
   if (map.version === 0) return 'the node has no replicas';
   return 2 * (connectedIds(api.peers).length + 1) > roster.members.length
     ? undefined

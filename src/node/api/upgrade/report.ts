@@ -1,6 +1,6 @@
 // What a node reports for the status of an upgrade: its version, and which of its replicas have
 // caught up. A follower does not know its lag, so it proves that it has caught up by a linearizable
-// read, which leaders of every release serve.
+// read.
 
 import { flag, list, optional, record, text, whole } from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
@@ -10,7 +10,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { Topic } from '../../peers/index.ts';
 import { hasContact, otherMembers } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
-import { hasReplica, isDiskFull, isLeading, submitRead } from '../../replica/index.ts';
+import { hasReplica, isDiskFull, submitRead } from '../../replica/index.ts';
 import type { ReadResult, WaitLimits } from '../../shared/index.ts';
 import { limitsOf, waited } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
@@ -18,7 +18,7 @@ import type { ReplicaReport } from './restart.ts';
 
 export interface UpgradeReport {
   readonly version: string;
-  /** Whether the cluster has used sessions or tickets, which rules out releases without them. */
+  /** Whether the cluster has used sessions or tickets. Only 0.12.0 reads it. */
   readonly hasLedger: boolean;
   /** A split or merge has not ended on this node. */
   readonly isChanging: boolean;
@@ -79,15 +79,17 @@ async function reportReplica(
   partition: Partition,
   limits: WaitLimits,
 ): Promise<ReplicaReport> {
-  const { commitIndex } = partition.raft.log;
   const isCurrent = await provesCurrent(api, partition, limits);
-  const { confIndex, confState, progress } = partition.raft;
+  const { confIndex, confState } = partition.raft;
   const { voters, votersOutgoing } = confState;
-  const matched =
-    isCurrent && isLeading(api.replicas, partition)
-      ? [...progress].flatMap(([id, { matchIndex }]) => (matchIndex >= commitIndex ? id : []))
-      : undefined;
-  return { partitionId: partition.id, confIndex, voters, votersOutgoing, isCurrent, matched };
+  return {
+    partitionId: partition.id,
+    confIndex,
+    voters,
+    votersOutgoing,
+    isCurrent,
+    matched: undefined,
+  };
 }
 
 async function provesCurrent(api: Api, partition: Partition, limits: WaitLimits): Promise<boolean> {

@@ -14,7 +14,7 @@ export interface ReplicaReport extends VoterSets {
   readonly confIndex: LogIndex;
   /** The replica has everything that was committed when it was asked, and can store more. */
   readonly isCurrent: boolean;
-  /** From a leader: the replicas that have stored that much. */
+  /** Only 0.12.0 fills and reads this, but it has its place on the wire. */
   readonly matched: readonly ReplicaId[] | undefined;
 }
 
@@ -22,15 +22,14 @@ export interface ReplicaReport extends VoterSets {
 export interface Group {
   readonly partitionId: PartitionId;
   /** Undefined if no node has named the voters. */
-  members: VoterSets | undefined;
+  readonly members: VoterSets | undefined;
   readonly reports: Map<ReplicaId, ReplicaReport>;
 }
 
 export interface Member {
   readonly nodeId: NodeId;
   readonly replicaId: ReplicaId;
-  /** `connected` is for a member whose release gives no reports. */
-  readonly contact: 'reported' | 'connected' | 'none';
+  readonly hasReported: boolean;
   /** The peers with which the member reports no contact. */
   readonly unreachedPeers?: readonly NodeId[] | undefined;
 }
@@ -41,8 +40,7 @@ const namedPartitionsMax = 16;
 
 /**
  * Whether this member may stop. In each partition (`Group`) where it votes, the other voters that
- * are current must be able to elect a leader. If they can do so only together with members whose
- * state is merely assumed, the stop still counts as safe, and those are listed as `unverified`.
+ * are current must be able to elect a leader.
  */
 export function judgeRestart(
   { replicaId }: Member,
@@ -50,7 +48,6 @@ export function judgeRestart(
   groups: readonly Group[],
 ): RestartVerdict {
   const atRisk: Group[] = [];
-  const unverified = new Set<NodeId>();
   for (const group of groups) {
     if (group.members === undefined) atRisk.push(group);
     if (group.members === undefined || !votersOf(group.members).includes(replicaId)) continue;
@@ -58,10 +55,7 @@ export function judgeRestart(
       (id) => (id !== replicaId && members.get(id)) || [],
     );
     const current = others.filter((each) => standingOf(group, each) === 'current');
-    const assumed = others.filter((each) => standingOf(group, each) === 'assumed');
-    if (canElect(group.members, current)) continue;
-    if (!canElect(group.members, [...current, ...assumed])) atRisk.push(group);
-    for (const { nodeId } of assumed) unverified.add(nodeId);
+    if (!canElect(group.members, current)) atRisk.push(group);
   }
   const [firstAtRisk] = atRisk;
   const more = atRisk.length > 1 ? ` (and ${atRisk.length - 1} more)` : '';
@@ -71,7 +65,7 @@ export function judgeRestart(
       firstAtRisk &&
       `partition ${firstAtRisk.partitionId}${more} ${riskOf(firstAtRisk, replicaId, members)}`,
     partitionIds: atRisk.slice(0, namedPartitionsMax).map(({ partitionId }) => partitionId),
-    unverified: firstAtRisk === undefined ? [...unverified].sort() : [],
+    unverified: [],
   };
 }
 
@@ -94,25 +88,19 @@ function canElect(sets: VoterSets, among: readonly Member[]): boolean {
   });
 }
 
-/**
- * `assumed`: the member is connected, but neither it nor a leader reports whether it is current.
- */
 function standingOf(
   { reports }: Group,
-  { replicaId, contact }: Member,
-): 'current' | 'assumed' | 'behind' | 'down' {
-  if (contact === 'none') return 'down';
-  if (contact === 'reported') return reports.get(replicaId)?.isCurrent ? 'current' : 'behind';
-  const matched = [...reports.values()].find((each) => each.matched)?.matched;
-  if (matched === undefined) return 'assumed';
-  return matched.includes(replicaId) ? 'current' : 'behind';
+  { replicaId, hasReported }: Member,
+): 'current' | 'behind' | 'down' {
+  if (!hasReported) return 'down';
+  return reports.get(replicaId)?.isCurrent ? 'current' : 'behind';
 }
 
 function riskOf(group: Group, stopped: ReplicaId, members: Members): string {
   if (group.members === undefined) return 'has no leader that tells its voters; wait for one';
   const others = votersOf(group.members).filter((id) => id !== stopped);
   const answering = [...members.values()]
-    .filter(({ replicaId, contact }) => others.includes(replicaId) && contact !== 'none')
+    .filter(({ replicaId, hasReported }) => others.includes(replicaId) && hasReported)
     .map(({ nodeId }) => nodeId);
   const problems = others.flatMap((id) => {
     const member = members.get(id);

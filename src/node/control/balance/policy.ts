@@ -1,8 +1,7 @@
 // Copies the balancer's settings from the options of the nodes into the partition map, where they
 // hold for the whole cluster. The settings are the policy (the replication factor, and whether
 // balancing is enabled) and the sites (each node's zone and labels). An option only fills in a part
-// of the policy that the map lacks. If nothing asks for balancing, nothing is committed, so that
-// earlier releases can still read the cluster's data.
+// of the policy that the map lacks. If nothing asks for balancing, nothing is committed.
 
 import type { Site } from '../../../cluster/hosts.ts';
 import type { PartitionMap, Policy } from '../../../cluster/partition-map.ts';

@@ -84,7 +84,7 @@ export interface NewcomerAnswer {
   /** Whether the node has stored what `prepare` or `accept` asked for. */
   readonly isGranted: boolean;
   readonly about: About;
-  /** Further endpoints of the node's host and port. Releases up to 0.9.0 name none. */
+  /** Further endpoints of the node's host and port. */
   readonly aliases: readonly Endpoint[];
 }
 

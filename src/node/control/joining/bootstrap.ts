@@ -118,8 +118,7 @@ async function collectGrants(
 }
 
 /**
- * Builds the bootstrap record to propose. The members' nonces make the cluster's id unique. The
- * roster begins with version 1, which every node that can found a cluster understands.
+ * Builds the bootstrap record to propose. The members' nonces make the cluster's id unique.
  */
 function recordOf({ settings }: Newcomer, promises: readonly Acceptor[]): SystemState {
   const founders = promises.slice(0, settings.bootstrapExpect);

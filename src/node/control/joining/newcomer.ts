@@ -43,6 +43,11 @@ export interface Newcomer {
   failure: Error | undefined;
   /** Whether this node may help to found a cluster. False once it knows that one exists. */
   mayBootstrap: boolean;
+  /**
+   * Whether the last round has found a founder whose release is too old. Its requests do not tell
+   * that, so this node then grants none.
+   */
+  seesOldFounder?: boolean;
   /** The record that a quorum has accepted. */
   chosenRecord: SystemState | undefined;
   /**
@@ -92,6 +97,7 @@ export async function answerAsNewcomer(
 function nextAcceptor(newcomer: Newcomer, request: DirectRequest): AcceptorState | undefined {
   const { acceptor, mayBootstrap, pendingWrite, failure } = newcomer;
   if (!mayBootstrap || pendingWrite !== undefined || failure !== undefined) return undefined;
+  if (newcomer.seesOldFounder) return undefined;
   if (request.kind === 'prepare') return afterPrepare(acceptor, request.ballot);
   return request.kind === 'accept' ? afterAccept(acceptor, request) : undefined;
 }

@@ -159,7 +159,7 @@ export async function checkSplittable(
   nodeIds: readonly NodeId[],
   call: { readonly request: PartitionId; readonly limits: WaitLimits },
 ): Promise<void> {
-  // Only services have obstacles. A member of an earlier release knows of none.
+  // Only services have obstacles.
   if (!peers.releases.hasServices) return;
   const obstacles = await askPeers(peers, nodeIds, { ...call, topic: splitObstacleTopic });
   const [obstacle] = obstacles.values();

@@ -11,7 +11,6 @@ import { callInBackground, type Topic, takesCalls } from '../../peers/index.ts';
 import { limitsIn } from '../../shared/index.ts';
 import type { Reports } from '../balance/reports.ts';
 import type { Control } from '../state/context.ts';
-import { standbyTopic } from './report.ts';
 
 /** A process has worked once it has run for so many election timeouts without a failure. */
 const workedElections = 2;
@@ -50,13 +49,8 @@ export function learnAbsences(control: Control): void {
   for (const peer of peers.table.keys()) {
     if (standbys.askedIds.has(peer) || !takesCalls(peers, peer)) continue;
     standbys.askedIds.add(peer);
-    const call = { request: undefined, limits: limitsIn(control) };
-    void Promise.all([
-      callInBackground(peers, peer, { ...call, topic: absencesTopic }),
-      callInBackground(peers, peer, { ...call, topic: standbyTopic }),
-    ]).then(([absences, report]) => {
-      // A node of release 0.9.0 answers even without the option.
-      if (report?.wantedCount === undefined) return;
+    const call = { topic: absencesTopic, request: undefined, limits: limitsIn(control) };
+    void callInBackground(peers, peer, call).then((absences) => {
       for (const { replicaId, absentMs } of absences ?? []) {
         const sinceTick = node.tickCount - Math.floor(absentMs / settings.tickMs);
         const knownTick = standbys.absentSinceTicks.get(replicaId) ?? sinceTick;

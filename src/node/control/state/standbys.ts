@@ -15,7 +15,7 @@ export interface StandbyReport {
   readonly isStopping: boolean;
 }
 
-/** What a member adds to its report from release 0.8.0 on. */
+/** What a member adds to its report about its health and its options. */
 export interface StandbyHealth {
   /** Its option of this name; undefined without the option `voters`. */
   readonly removeAfterMs: number | undefined;

@@ -44,7 +44,7 @@ export interface CrashReportFailure {
 }
 
 const format = 'kommander-evidence';
-/** Increases when older releases can no longer read the file. */
+/** Increases with every change of the format that a reader must know of. */
 const version = 1;
 
 /** Nesting limit of a line; the state of a core needs only a few levels. */

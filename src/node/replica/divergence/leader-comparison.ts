@@ -2,8 +2,8 @@
 // A sample is a digest of a replica's state, or an outline of a part of it, which helps to locate a
 // difference. The leader names the end of its log, and every replica takes its sample when it has
 // applied exactly that index. The request travels ahead of later entries, so a replica is rarely
-// past the index. Nothing is written to the log: a comparison wakes no partition, needs no disk
-// space, and is invisible to earlier releases.
+// past the index. Nothing is written to the log: a comparison wakes no partition, and needs no disk
+// space.
 
 import { assert } from '../../../base/assert.ts';
 import { MalformedBytesError } from '../../../base/bytes.ts';
@@ -15,14 +15,7 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { narrowDifference, rootFocus } from '../../../services/state/outline.ts';
 import type { Topic } from '../../peers/index.ts';
-import {
-  backOff,
-  callPeer,
-  hasContact,
-  isUnknownCall,
-  takesCalls,
-  tryCallPeer,
-} from '../../peers/index.ts';
+import { backOff, callPeer, hasContact, tryCallPeer } from '../../peers/index.ts';
 import type { Comparison, ComparisonOutcome, Verdict } from '../../shared/index.ts';
 import { nowMs, takeRequestId } from '../../shared/index.ts';
 import { ledPartition } from '../leadership/leader-calls.ts';
@@ -187,7 +180,6 @@ async function requestSample(
   for (let attempt = 0; ; attempt++) {
     if (!isOwn && !hasContact(replicas.peers, nodeId))
       return refusedSample('there is no contact with it');
-    if (!isOwn && !takesCalls(replicas.peers, nodeId)) return refusedSample(earlierRelease);
     try {
       const limits = {
         deadlineMs: Math.min(deadlineMs, callDeadlineMs(replicas)),
@@ -202,14 +194,11 @@ async function requestSample(
     } catch (error) {
       if (!isKommanderError(error)) throw error;
       if (nowMs(replicas) >= deadlineMs) return { kind: 'pending' };
-      if (error.code !== 'QUEUE_FULL')
-        return refusedSample(isUnknownCall(error) ? earlierRelease : error.message);
+      if (error.code !== 'QUEUE_FULL') return refusedSample(error.message);
       await backOff(replicas.peers, { deadlineMs, signal: undefined }, attempt);
     }
   }
 }
-
-export const earlierRelease = 'it runs an earlier release, which does not compare replicas';
 
 /**
  * A replica answers within an election timeout, even if only to say that its sample is not ready.

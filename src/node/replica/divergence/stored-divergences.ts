@@ -63,8 +63,7 @@ export function factsOf({ settings }: Replicas, doubt: SuspectedDivergence): Dou
 }
 
 /**
- * Doubts without a fence have a key of their own, because release 0.4.0 fences a replica for every
- * doubt under `metaKeys.doubts`.
+ * A stored doubt does not say whether it fences its replica, so each kind has a key of its own.
  */
 const storageKeys = [
   { key: metaKeys.doubts, isFenced: true },

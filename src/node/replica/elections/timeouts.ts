@@ -124,11 +124,7 @@ function continueCampaign(replicas: Replicas, partition: Partition): void {
 
 /** Whether this node and the replica's hear each other. */
 export function hears(replicas: Replicas, id: ReplicaId): boolean {
-  const state = replicas.quiescence.pulseExchanges.get(id)?.state;
-  if (state !== 'unsupported') return state === 'up';
-  // A release without pulses is heard by its answers to the repeated requests.
-  const lastSeenTick = connectedPeer(replicas, id)?.lastSeenTick ?? -Infinity;
-  return replicas.node.tickCount - lastSeenTick < replicas.settings.electionTicks;
+  return replicas.quiescence.pulseExchanges.get(id)?.state === 'up';
 }
 
 /** Whether a quorum has granted or refused its vote, and the candidate's own vote is durable. */

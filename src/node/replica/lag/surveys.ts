@@ -14,11 +14,10 @@
 // long.
 
 import { flag, list, record, whole } from '../../../base/codec.ts';
-import { isKommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { type LogIndex, type ReplicaId, Role } from '../../../raft/types.ts';
 import type { Topic } from '../../peers/index.ts';
-import { callPeer, isUnknownCall } from '../../peers/index.ts';
+import { tryCallPeer } from '../../peers/index.ts';
 import { limitsIn } from '../../shared/index.ts';
 import { ownTimeoutMs, rememberedScale } from '../elections/own-stalls.ts';
 import { logGivenAway } from '../leadership/giving-up.ts';
@@ -139,7 +138,7 @@ async function survey(replicas: Replicas, suspects: readonly Partition[]): Promi
   lag.dueTick = Number.POSITIVE_INFINITY;
   // `quiescence.pulseExchanges` tracks the node-to-node heartbeats (pulses) with each peer.
   const reachablePeers = [...quiescence.pulseExchanges.values()].filter(
-    ({ state }) => state !== 'down',
+    ({ state }) => state === 'up',
   );
   await Promise.all(reachablePeers.map((exchange) => ask(replicas, exchange, results)));
   lag.dueTick = replicas.node.tickCount + settings.electionTicks;
@@ -162,7 +161,7 @@ async function ask(replicas: Replicas, exchange: PulseExchange, results: Survey)
 /** Undefined if the peer has not answered. */
 export async function progressOf(
   replicas: Replicas,
-  { peer, state }: PulseExchange,
+  { peer }: PulseExchange,
   partitions: readonly Partition[],
 ): Promise<Progress | undefined> {
   const request = partitions.map(({ id }) => id);
@@ -170,14 +169,7 @@ export async function progressOf(
     replicas,
     lagLimits.answerElectionTimeouts * replicas.settings.electionMs,
   );
-  try {
-    return await callPeer(replicas.peers, peer, { topic: progressTopic, request, limits });
-  } catch (error) {
-    if (!isKommanderError(error)) throw error;
-    if (!isUnknownCall(error) && state !== 'unsupported') return undefined;
-    // A node of an earlier release cannot tell, and is assumed to be healthy.
-    return { appliedIndexes: partitions.map(committedIndex), canStore: true, hasLastingLag: false };
-  }
+  return await tryCallPeer(replicas.peers, peer, { topic: progressTopic, request, limits });
 }
 
 /**

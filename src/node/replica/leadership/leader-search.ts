@@ -91,7 +91,7 @@ async function awaitElection(
   const { peers, settings } = replicas;
   if (partition.leadership.search !== search) return;
   const { held } = search.survey;
-  // A peer of an earlier release takes no part in surveys, and may be the leader.
+  // A peer that has not answered the survey may be the leader.
   const isComplete = connectedIds(peers).every(
     (peer) => held.has(peer) || !hasContact(peers, peer),
   );

@@ -5,7 +5,7 @@
 
 import type { FrameItem, NodeId } from '../../../ports/transport.ts';
 import type { PeerMessage } from '../../../raft/types.ts';
-import { awaitsFirstGossip, noteForwardAnswered, noteReceiving } from '../../peers/index.ts';
+import { noteForwardAnswered, noteReceiving } from '../../peers/index.ts';
 import { meetCompetitor } from '../elections/campaigns.ts';
 import { noteLeaderPosition } from '../lag/lagging-replica.ts';
 import { noteElectionMessage } from '../leadership/last-resort.ts';
@@ -99,9 +99,6 @@ function receiveMessage(
     if (tryStepForRead(replicas, partition, message)) return;
   } else hurryForPeer(replicas);
   const isVote = message.type === 'requestVote' || message.type === 'requestVoteResponse';
-  // After a start, exchange no votes with a peer before its first gossip: it may know that this
-  // node's directory is an outdated copy.
-  if (isVote && awaitsFirstGossip(replicas.peers, from)) return;
   // While it has promised a leader lease, this replica helps to elect nobody.
   if (isVote && breaksPromise(replicas, partition, message)) return;
   // `installSnapshot` only announces a snapshot; the core gets it once all pieces have arrived. A

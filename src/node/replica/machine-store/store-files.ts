@@ -33,7 +33,7 @@ export function storeFolderOf(
   return { path, dataPath: join(path, 'data'), ownerPath: join(path, 'owner') };
 }
 
-/** Closes what a user or an earlier release has left open to others in `stateDirectory`. */
+/** Closes to others whatever is open to them in `stateDirectory`. */
 export function closeStateDirectory({ directory }: StoreHome): void {
   const isOwn = (name: string): boolean => isStateName(name) || name === lockName;
   if (directory !== undefined) closeToOthers(directory, isOwn);

@@ -54,7 +54,7 @@ async function lockDirectory(directory: string): Promise<StoreLock | undefined> 
   return await unlessUnlockable(lockStore(directory, lockName));
 }
 
-/** Release 0.11.0 has a lock in each folder. @throws WAL_LOCKED one of its nodes holds that */
+/** The earlier layout has a lock in each folder. @throws WAL_LOCKED a process holds that */
 async function removeEarlierLock(path: string): Promise<void> {
   const file = join(path, 'LOCK');
   if (!existsSync(file)) return;

@@ -1,8 +1,7 @@
 // Answers who the members of a partition are, and which learners have caught up. Only the leader
 // knows both, and it answers after a quorum has confirmed that it leads. The request is sent like a
-// proposal, so that the asking node needs no replica, and peers of earlier releases refuse the
-// request instead of ignoring it. The response to a proposal has no field for a result, so the
-// answer travels in the details of a refusal.
+// proposal, so that the asking node needs no replica. The response to a proposal has no field for a
+// result, so the answer travels in the details of a refusal.
 //
 // A node that has lost its disk is readmitted as a new replica, which takes the place of its former
 // one in each partition. A former voter is a learner until it has caught up.

@@ -19,7 +19,6 @@ import {
   systemTypes,
   typeText,
 } from '../../shared/index.ts';
-import { notLeader } from '../leadership/errors.ts';
 import { answerAsLeader, decodeMembersRequest } from '../membership/members-answer.ts';
 import { partitionMoved } from '../range-versions.ts';
 import { leaderNode } from '../replicas.ts';
@@ -191,7 +190,7 @@ export function handleProposeResponse(
       uncountProposal(partition, proposal);
       proposal.origin.wait.succeed(item);
     } else if (appended === undefined) {
-      failWithOutcome(partition, proposal, refusalOf(replicas, partition, proposal, item));
+      failWithOutcome(partition, proposal, refusalOf(partition, proposal, item));
     } else if (firstIndex <= partition.applyState.lastApplied) {
       // The entries arrived from another leader before this response. They are applied, but their
       // results are gone.
@@ -208,14 +207,11 @@ function takeForwarded({ proposals }: Partition, requestId: number): readonly Pr
 }
 
 function refusalOf(
-  replicas: Replicas,
   partition: Partition,
-  { systemType, request, payloads }: Proposal,
+  { request, payloads }: Proposal,
   { refused }: ProposeResponseItem,
 ): KommanderError {
   const { code, message, details } = must(refused, 'a response has a position or an error');
-  // Leaders of earlier releases accept membership changes only from their own callers.
-  if (code === 'RESERVED_TYPE' && systemType !== undefined) return notLeader(replicas, partition);
   const fits = ({ data }: OutgoingPayload): boolean => data.byteLength <= Number(details.bytesMax);
   if (code === 'ENTRY_TOO_LARGE' && request === undefined && payloads.every(fits)) {
     return new KommanderError(

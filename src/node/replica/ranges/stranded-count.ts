@@ -50,7 +50,6 @@ interface CountResponse {
   readonly tables: readonly StrandedRows[] | undefined;
 }
 
-/** A node of an earlier release refuses this call. */
 export const strandedTopic: Topic<CountRequest, CountResponse, Replicas> = {
   name: 'stranded-rows',
   callLimit: 'upkeep',

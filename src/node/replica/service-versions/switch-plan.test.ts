@@ -21,7 +21,7 @@ function planOf(...histories: string[][]): [number, string[]] {
       facts: new Map([[1, facts]]),
     };
   });
-  const { nextVersion, obstacles } = planSwitch({ members, gate: [] }, 1);
+  const { nextVersion, obstacles } = planSwitch({ members }, 1);
   return [nextVersion, obstacles.map(({ nodeId, reason }) => `${nodeId} ${reason}`)];
 }
 
@@ -35,25 +35,4 @@ test('a member that has yet to learn the numbers, as after the loss of its disk,
 
 test('a member that knows the numbers, and has other code under one, prevents the switch', () => {
   assert.deepEqual(planOf(current, current, ['new', 'other']), [1, ['c otherCode']]);
-});
-
-test('a member of an earlier release blocks only the versions of a built-in machine that it lacks', () => {
-  const replica = { version: 2, confIndex: 1, replicaIds: [1, 2] };
-  const facts = {
-    oldestVersion: 1,
-    newestVersion: 4,
-    isBuiltIn: true,
-    replica,
-  } as unknown as CodeFacts;
-  const members = [
-    { nodeId: 'a', replicaId: 1, contact: 'heard', facts: new Map([[1, facts]]) },
-    { nodeId: 'b', replicaId: 2, contact: 'down', facts: undefined },
-  ] as const;
-  const laterGate = [{ nodeId: 'b', reason: 'earlierRelease', versionMax: 3 }] as const;
-  const planFor = (wantedVersion: number) => {
-    const plan = planSwitch({ members, gate: [], laterGate }, 1, wantedVersion);
-    return [plan.nextVersion, plan.obstacles.map(({ reason }) => reason)];
-  };
-  assert.deepEqual(planFor(3), [3, []]);
-  assert.deepEqual(planFor(4), [3, ['earlierRelease']]);
 });

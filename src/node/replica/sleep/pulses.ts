@@ -11,7 +11,7 @@ import { type Codec, decode, encode, list, optional, record, whole } from '../..
 import { Lane, type NodeId, type PulseItem } from '../../../ports/transport.ts';
 import { type Raft, reportSilent, reportUnreachable } from '../../../raft/raft.ts';
 import type { ReplicaId } from '../../../raft/types.ts';
-import { isTakingPart, takesCalls } from '../../peers/index.ts';
+import { takesCalls } from '../../peers/index.ts';
 import { isCrowded } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import {
@@ -127,8 +127,7 @@ function reviewExchange(replicas: Replicas, exchange: PulseExchange): void {
 
 function stateOf(replicas: Replicas, exchange: PulseExchange): ExchangeState {
   const { peer } = exchange;
-  if (!isTakingPart(replicas.peers.table.get(peer))) return 'down';
-  if (!takesCalls(replicas.peers, peer)) return 'unsupported';
+  if (!takesCalls(replicas.peers, peer)) return 'down';
   return isHeard(replicas, exchange) && exchange.isHeardBack ? 'up' : 'down';
 }
 

@@ -18,7 +18,7 @@ export const reminderLimits = { snapshotElections: 3, logElections: 10 } as cons
 
 /**
  * A reminder is a progress report for this dummy snapshot of zero bytes. No real transfer has zero
- * bytes, so earlier releases ignore it.
+ * bytes.
  */
 export function reminderOf(index: LogIndex): SnapshotIdentity {
   return { index, byteLength: 0, checksum: 0 };

@@ -62,12 +62,12 @@ export function ignoresCheckpoint(replicas: Replicas, partition: Partition, entr
   if (!mayListen || !isOnlyCopy(replicas, partition)) return false;
   const { maker } = checkpointOf(decodePayload(entry).data);
   if (maker !== undefined) return maker === 'library';
-  // Leaders before 0.7.0 do not say who has made a checkpoint. Below the default limits, the
+  // The first format does not say who has made a checkpoint. Below the default limits, the
   // program must have made it or asked for it. Above them, keeping the entries is the safe choice.
   if (!hasReached(partition, usualCheckpoint)) return false;
   if (replicas.events.hasHadRestoreListener) {
     const reason =
-      'a leader of a release before 0.7.0 wrote it, so it may be automatic, and this node listens for entryRestored';
+      'its entry does not say who made it, so it may be automatic, and this node listens for entryRestored';
     const fields = { partitionId: partition.id, index: entry.index, reason };
     replicas.observe({ level: 'warn', name: 'checkpoint-ignored', fields });
   }

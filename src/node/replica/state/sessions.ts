@@ -130,10 +130,7 @@ export function newSessionTable(): SessionTable {
   };
 }
 
-/**
- * Whether the partition's log has had an entry of the session table. Until then, earlier releases
- * can read its data.
- */
+/** Whether the partition's log has had an entry of the session table. */
 export function isSessionTableInUse(
   sessionTable: SessionTable | undefined,
 ): sessionTable is SessionTable {

@@ -37,11 +37,8 @@ export interface Notice {
   readonly asleepAt: LogPosition | undefined;
 }
 
-/**
- * `up`: each node hears the pulses of the other. `unsupported`: the peer is connected, but not
- * known to take pulses.
- */
-export type ExchangeState = 'up' | 'down' | 'unsupported';
+/** `up`: each node hears the pulses of the other. */
+export type ExchangeState = 'up' | 'down';
 
 /** This node's side of the pulses that it exchanges with one peer. */
 export interface PulseExchange {

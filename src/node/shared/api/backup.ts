@@ -5,7 +5,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 /** How far the continuous backup has come, and what holds it up, as one node sees it. */
 export interface BackupStatus {
   readonly to: string;
-  /** How far back the cluster keeps recovery points, in words. Absent up to release 0.10.0. */
+  /** How far back the cluster keeps recovery points, in words. */
   readonly keep?: string;
   /** The node that writes the backup: the leader of partition 0. */
   readonly shipper: NodeId | undefined;

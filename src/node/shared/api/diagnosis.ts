@@ -223,7 +223,7 @@ export interface BugReport {
   readonly agoMs: number;
 }
 
-/** What a node reports of itself. An earlier release leaves out the fields of `StateReport`. */
+/** What a node reports of itself. The fields of `StateReport` come by a call of their own. */
 export interface NodeReport extends Partial<StateReport> {
   readonly nodeId: NodeId;
   readonly release: string;

@@ -114,8 +114,7 @@ export interface NodeOptions {
    */
   readonly machines?: Readonly<Record<string, MachineFactory>>;
   /**
-   * Each of the `machines` gets its partitions only at its first call. Until then, the cluster can
-   * still be downgraded to a release without named machines. Default: `false`.
+   * Each of the `machines` gets its partitions only at its first call. Default: `false`.
    */
   readonly machinesOnDemand?: boolean;
   /**
@@ -224,7 +223,7 @@ export interface NodeOptions {
   /**
    * Refuses the features that would prevent a
    * [downgrade](docs/operate/upgrade.md#keep-a-downgrade-possible) to this generation of releases.
-   * Range: 1 to 15. Default: 15.
+   * Range: 14 to 15. Default: 15.
    */
   readonly holdGeneration?: number;
   /**

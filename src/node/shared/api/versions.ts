@@ -13,8 +13,9 @@ export interface VersionObstacle {
    * - `olderCode`: the node lacks the later version, or still has the build that runs.
    * - `otherCode`: it has another new build, or other code under one number, than another member.
    * - `noPrevious`: it has a replica, but no longer the code of the partition's version.
-   * - `holdVersions`, `holdGeneration`: it has set this option.
-   * - `earlierRelease`: its release of Kommander has no versions.
+   * - `holdVersions`: it has set this option.
+   * - `holdGeneration`, `earlierRelease`: it holds off or lacks a version that comes with a release
+   *   of Kommander. This release brings none.
    * - `down`: it is not connected.
    * - `unanswered`: it has not told its versions yet, or is busy with a migration.
    * - `migration`: the migration has failed there in a dry run, or its build does not fit the

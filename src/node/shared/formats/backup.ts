@@ -82,10 +82,10 @@ export interface BackupManifest {
   readonly timestamp: Timestamp;
   /**
    * The backup is consistent across partitions: if it contains a write, it contains every write
-   * that was acknowledged before that write began. Absent if a member ran a release up to 0.3.0.
+   * that was acknowledged before that write began. Absent in a backup that was made without a cut.
    */
   readonly consistent?: true;
-  /** The Node.js, processor and C library of that node. Absent up to release 0.7.0. */
+  /** The Node.js, processor and C library of that node. Absent in the first manifests. */
   readonly runtime?: string;
   /** In ascending order; the system partition, 0, comes first. */
   readonly partitions: readonly BackupPartition[];
@@ -93,7 +93,7 @@ export interface BackupManifest {
 
 const formatName = 'kommander backup';
 const formatVersion = 1;
-/** The version with `gaps`, which earlier releases must refuse. Other backups keep version 1. */
+/** The version with `gaps`. Other backups keep version 1. */
 const gapsVersion = 2;
 /** Size limit of a manifest: enough for the maximum number of partitions. */
 export const manifestBytesMax = 67_108_864;

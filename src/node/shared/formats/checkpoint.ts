@@ -1,5 +1,5 @@
-// The data of a checkpoint entry (docs/internals/stored-formats.md). Releases before 0.7.0 write
-// only the index, and ignore what follows it.
+// The data of a checkpoint entry (docs/internals/stored-formats.md). Its first format has only the
+// index.
 
 import { ByteReader, writeUint53 } from '../../../base/bytes.ts';
 import type { LogIndex } from '../../../raft/types.ts';

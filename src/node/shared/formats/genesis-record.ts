@@ -48,7 +48,7 @@ export interface Genesis {
   readonly origin: string | undefined;
   /**
    * The log indexes that a restore or recovery has left out. Absent if the cluster began empty, or
-   * an earlier release has restored or recovered it.
+   * its record has format version 2.
    */
   readonly gaps?: GapTable;
   /** The cluster is a restored copy for reading: nothing changes the state of its machines. */
@@ -65,11 +65,11 @@ export interface Genesis {
 }
 
 const formatVersion = 1;
-/** The version with an origin. Clusters that began empty keep version 1 for older releases. */
+/** The version with an origin. Clusters that began empty keep version 1. */
 const restoredVersion = 2;
-/** The version with gaps. Releases that would apply old entries under other indexes refuse it. */
+/** The version with gaps. */
 const gapsVersion = 3;
-/** As `gapsVersion`, for a read-only copy. Releases that would write to it refuse it. */
+/** As `gapsVersion`, for a read-only copy. */
 const readOnlyVersion = 4;
 /** Maximum length of a member list in an error message. */
 const formedByMax = 2_000;

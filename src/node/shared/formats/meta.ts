@@ -90,12 +90,10 @@ export const metaKeys = {
   backupSurvey: 'backup-survey',
   /** Where the backup ends the partitions of absent services (`api/backup/known-ends.ts`). */
   stoppedEnds: 'stopped-ends',
-  /** The level of release that all members are known to have (`peers/features.ts`). */
+  /** The level of release that all members are known to have (`peers/releases.ts`). */
   clusterLevel: 'cluster-level',
   /** The other members that have `holdGeneration` (`holds.ts`). */
   holds: 'member-holds',
-  /** Where the node had moved before its upgrade, as UTF-8; absent if it had not. */
-  inheritedEndpoint: 'inherited-endpoint',
   /**
    * The time watermark of the last write, not below any timestamp of this node (`time/marks.ts`).
    */

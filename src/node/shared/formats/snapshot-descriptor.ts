@@ -179,7 +179,7 @@ export function isRebuiltName(name: string): boolean {
  * The name of a received snapshot. Equal bytes have equal names, so any sender can resume.
  *
  * @param aheadCount the entries that its state has beyond its index. They precede the checksum's
- *   digits, so that earlier releases can parse the name
+ *   digits
  */
 export function receivedName(
   partitionId: PartitionId,

@@ -164,6 +164,8 @@ const clusterStates = {
   writeForwarded: 'a follower passed a write on to the leader',
   writeHeld: 'a write waited for room in an overloaded partition',
   writeShed: 'an overloaded partition refused writes',
+  lastReleaseStarted: 'a node started with the generation of the last release',
+  tooOldStarted: 'a node started with a generation that is too old to take part',
   twinReached: 'an address led to another cluster with the same id',
   readByFollower: 'a follower served a linearizable read',
   leaderForgotten: 'a follower was told to forget its leader',

@@ -52,6 +52,8 @@ export interface FaultProfile {
   readonly hasSpikes?: boolean;
   /** Addresses sometimes lead to a second cluster with the same list of members. */
   readonly hasTwin?: boolean;
+  /** Each start of a node has the generation of this release, the last one, or an older one. */
+  readonly hasReleases?: boolean;
   /** The keys are divided between two named machines. Needs faults that change partitions. */
   readonly hasNames?: boolean;
   /**
@@ -156,6 +158,7 @@ export type ProfileName =
   | 'regions'
   | 'spikes'
   | 'twins'
+  | 'releases'
   | 'long'
   | 'calm';
 
@@ -568,6 +571,12 @@ export const profiles: Readonly<Record<ProfileName, FaultProfile>> = {
   }),
   /** The common faults, beside a second cluster with the same id. */
   twins: profile({ weights: commonWeights, hasTwin: true, promises: ['twinReached'] }),
+  /** The common faults in a cluster whose nodes are upgraded and downgraded at their restarts. */
+  releases: profile({
+    weights: commonWeights,
+    hasReleases: true,
+    promises: ['lastReleaseStarted', 'tooOldStarted'],
+  }),
   /** All faults except older images and changes of the nodes or partitions. */
   long: profile({
     weights: { ...commonWeights, ...timedFaultWeights },

@@ -24,6 +24,7 @@ import { checkRemoved } from '../checks/fleet.ts';
 import { siteOptions } from '../checks/placement.ts';
 import { checkMaps } from '../checks/ranges.ts';
 import { countShortcut, noteMade } from '../checks/shortcuts.ts';
+import { releaseOptions } from '../faults/releases.ts';
 import type { CoverageState } from '../plan/coverage.ts';
 import { oneOf, randomStreamOf } from '../plan/options.ts';
 import { drawnPriority } from '../plan/regions.ts';
@@ -105,6 +106,7 @@ async function openProcess(world: World, nodeProcess: NodeProcess): Promise<void
   if (host.entryToSkip !== undefined) await skipIfOrdered(nodeProcess);
   const hasMachines = world.settings.machines !== 'none';
   const modelOptions = world.activeModel?.nodeOptions(nodeId) ?? {};
+  const transport = world.network.transport(nodeId, clock);
   const layers = await openLayers(
     {
       nodeId,
@@ -114,7 +116,8 @@ async function openProcess(world: World, nodeProcess: NodeProcess): Promise<void
         : entranceOptions(world, nodeProcess)),
       partitions: world.settings.partitions,
       wal: delayedWal(world, nodeProcess, watchedWal(disk.wal(clock), host.durableView)),
-      transport: world.network.transport(nodeId, clock),
+      transport,
+      ...(world.settings.profile.hasReleases && releaseOptions(world, nodeProcess, transport)),
       ...(hasMachines && machineOptions(world, nodeProcess)),
       clock,
       seed: randomStreamOf(world.settings.seed, `node ${nodeId} ${nodeProcess.number}`).below(

@@ -14,7 +14,7 @@ export async function runTwin(
   durationMs: number,
 ): Promise<void> {
   const { clock, node } = process;
-  const script = { ...newScript(node.status({ limit: 0 }).clusterId), clock, mayMerge: false };
+  const script = { ...newScript(node.status({ limit: 0 }).clusterId), clock };
   script.timesMs.length = 100_000;
   const origin = { ...originOf(script), isForeignName: () => true, async *entries() {} };
   const limits = { keepMs: 10_000, intervalMs: 1_000, heldBytesMax: 1_024, timeoutMs: 60_000 };

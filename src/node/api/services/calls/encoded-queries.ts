@@ -2,7 +2,6 @@
 // `Route` leads to the partition that owns a key, and a `Call` has the query's name, its input, and
 // the versions of the service for which it was made.
 
-import { KommanderError } from '../../../../base/errors.ts';
 import type { PartitionId } from '../../../../ports/wal.ts';
 import type { Call } from '../../../../services/call.ts';
 import type { CallAnswer } from '../../../../services/instance.ts';
@@ -27,9 +26,9 @@ interface Reply {
 
 /**
  * Sends a query to the partition at the end of a route. A query may read the identity of its caller
- * (`context.caller`), but replicas of earlier releases do not understand a request that has it. So
- * the query is first sent without it. If the replica answers that the query needs it, the query is
- * sent again with it, and is remembered in `personalQueries` for later calls.
+ * (`context.caller`), and its answer must then not be shared between callers. To find that out, the
+ * query is first sent without it. If the replica answers that the query needs it, the query is sent
+ * again with it, and is remembered in `personalQueries` for later calls.
  */
 export async function sendEncodedQuery(
   access: ServiceAccess,
@@ -54,20 +53,7 @@ export async function sendEncodedQuery(
   }
   const request = orInvalidInput(encodeRequest, call, owner.timeMs(), true);
   // Where the query's work has a limit of its own, `timeoutMs` is only for the wait before it.
-  const reply = await send(
-    access,
-    route,
-    request,
-    '_work' in options ? options : time.remainingOptions(),
-  );
-  // If the result is missing although the version fits the call, the replica has not understood a
-  // request with a caller.
-  const { version, hasResult } = reply;
-  if (hasResult || version < call.firstVersion || version > call.lastVersion) return reply;
-  throw new KommanderError(
-    `the query reads context.caller, but the replica of partition ${reply.partitionId} that was asked runs an earlier release; upgrade all nodes`,
-    { code: 'UPGRADE_NEEDED', details: {} },
-  );
+  return await send(access, route, request, '_work' in options ? options : time.remainingOptions());
 }
 
 async function send(

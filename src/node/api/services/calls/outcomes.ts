@@ -49,7 +49,7 @@ async function fetchOutcomes(
     const { answer } = await node.query(partitionId, encodeRequest(call, 0), options);
     return (dataCodec.decode(answer) as CallAnswer)[1] as Outcomes;
   } catch (error) {
-    // The machine may have no queries, and the leader may run an earlier release.
+    // The machine may have no queries, and the leader may be out of reach.
     if (!isKommanderError(error) || signal?.aborted) throw error;
     return { fromIndex: index + skippedCount, endIndex: index + skippedCount, refused: [] };
   }

@@ -53,7 +53,7 @@ export function countedQuery(
       // A spread alone would miss the getters of a class.
       const { caller, timeoutMs, signal, consistency, maxStalenessMs, ...others } = options;
       const rest = { ...others, timeoutMs, signal, consistency, maxStalenessMs } as ReadOptions;
-      // Before 0.6.0 a query ignored this option, so programs pass an empty one for nobody.
+      // The manual promises that an empty caller stands for nobody.
       const asker = caller === '' || caller === null ? method : asCaller(method, caller);
       startQuery(reply, asker, rawInput, rest);
     }

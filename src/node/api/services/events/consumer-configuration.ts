@@ -63,7 +63,7 @@ async function writeEverywhere(journals: Journals, step: ConsumerStep): Promise<
 
 function upgradeNeeded(name: string): KommanderError {
   return new KommanderError(
-    `"${name}" cannot have attempts or whenFull yet. Upgrade all nodes, and restart them without holdGeneration. upgradeStatus() shows which nodes lack the feature journals`,
+    `"${name}" cannot have attempts or whenFull yet, because the leader of a partition has not converted its journal. Try again`,
     { code: 'UPGRADE_NEEDED', details: {} },
   );
 }

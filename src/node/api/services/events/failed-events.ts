@@ -62,7 +62,6 @@ export async function settleFailed(
   return isFound;
 }
 
-/** A replica of an earlier release lacks the query, but has no failed events either. */
 async function failedIn(
   journals: Journals,
   range: MachineRange,

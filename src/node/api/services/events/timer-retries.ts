@@ -16,7 +16,7 @@ import type { MachineRange } from '../calls/machine-keys.ts';
 import { Journals } from './journals.ts';
 
 export interface RetriedTimers {
-  /** Absent while the cluster may not use generation 13. Timers are then retried one by one. */
+  /** Absent while a partition keeps its failed timers unordered. They are retried one by one. */
   readonly count?: number;
   /** The `after` of the next step; absent after the last one. */
   readonly next?: TimerPlace;

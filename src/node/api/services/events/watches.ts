@@ -286,10 +286,6 @@ export class Watch implements ChangeListener {
           this.endIfUnused();
         last = await ask(isLocal ? undefined : previousChanges?.count, 'local');
         const changes = last?.value;
-        // A leader of an earlier release has no such query, and gives no answer. Any entry may then
-        // have changed any key, so the watch goes on only while the index stays the same.
-        if (changes === undefined && previousChanges === undefined && last?.index === index)
-          continue;
         if (changes?.keys === undefined || changes.id !== previousChanges?.id) return;
         this.index = Math.max(this.index, last?.index ?? 0);
         for (const key of changes.keys) this.onChange(key, changes.isWide);
