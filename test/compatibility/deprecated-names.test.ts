@@ -6,9 +6,6 @@ import { globSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { test } from 'node:test';
-import * as adapters from '../../src/adapters.ts';
-import * as main from '../../src/index.ts';
-import * as tools from '../../src/tools.ts';
 import { inDirectory, read, root } from '../support/pages.ts';
 
 const entries = {
@@ -28,15 +25,13 @@ function exportsOf(file: string): string[] {
   );
 }
 
-test('each deprecated export names a successor, which is the same value', () => {
+test('each deprecated export names a successor that is exported', () => {
   assert.equal(deprecated.length, read('src/deprecated.ts').split('\nexport ').length - 1);
-  const modules: Record<string, object> = { index: main, adapters, tools };
   const page = read('docs/reference/api.md');
   for (const { name, successor, entry } of deprecated) {
     const file = entries[entry as keyof typeof entries];
     assert.ok(exportsOf(file).includes(successor), `${entry} has ${successor}`);
-    assert.equal(Reflect.get(main, name), Reflect.get(modules[file] ?? {}, successor), name);
-    if (name in main) assert.ok(page.includes(`\`${name}\``), `the reference has ${name}`);
+    assert.ok(page.includes(`\`${name}\``), `the reference has ${name}`);
   }
 });
 

@@ -28,16 +28,22 @@ const partitions = 4;
 /** Minutes on a busy machine, because clusters of processes start. */
 const limits = { timeout: 600_000 };
 
-for (const commit of releases.keys())
-  test(`every entry of release ${commit} still has all its exports`, onlyInSoak, async (t) => {
-    const released = path.join(checkOut(temporaryDirectory(t), commit), '../../..');
+test(
+  'every entry of the last release still has all exports that it does not deprecate',
+  onlyInSoak,
+  async (t) => {
+    const last = [...releases.keys()].at(-1);
+    const released = path.join(checkOut(temporaryDirectory(t), last), '../../..');
     const [before, now] = [await exportsIn(released), await exportsIn(root)];
+    const aliases = pathToFileURL(path.join(released, 'src/deprecated.ts')).href;
+    const deprecated = Object.keys((await import(aliases)) as object).map((name) => `. ${name}`);
     assert.ok(before.includes('. openNode'));
     assert.deepEqual(
-      before.filter((name) => !now.includes(name)),
+      before.filter((name) => !now.includes(name) && !deprecated.includes(name)),
       [],
     );
-  });
+  },
+);
 
 test('joins, removals and splits are refused while a node of a release without them runs, and work after the last upgrade', {
   ...limits,

@@ -141,15 +141,16 @@ test('stacks and declarations lead to the packed TypeScript', async () => {
 
 test('a bundler can take the exports that need no Node.js to a browser or an edge runtime', async () => {
   const forBrowsers = {
-    '': `KommanderError, Lane, addressOf, formatTimestamp, guardCommands, hashOfKey, isKommanderError,
-      limitRepeats, parseTimestamp, payloadOf, portable, replayEvidence, serviceStepOf, systemClock,
-      timestampWallMs, unchecked`,
+    '': `KommanderError, addressOf, formatTimestamp, guardCommands, hashOfKey, isKommanderError,
+      limitRepeats, parseTimestamp, systemClock, timestampWallMs, unchecked`,
+    '/adapters': 'Lane, payloadOf, portable',
     '/client': 'createClient, createServiceClient, createToken',
     '/discovery/dynamic': 'dynamicDiscovery',
     '/discovery/static': 'staticDiscovery',
     '/frozen': 'bundledVersions',
     '/sqlite': 'drizzleClient',
     '/testing': 'bytesOfSnapshot, snapshotDataOf, virtualClock',
+    '/tools': 'replayCrashReport, serviceStepOf',
   };
   const forEdge = {
     '': 'command, query',

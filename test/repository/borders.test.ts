@@ -137,7 +137,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'open',
     'deprecated',
   ],
-  deprecated: ['adapters', 'tools', 'services', 'node', 'offline', 'ports', 'raft/types'],
+  deprecated: ['services'],
   adapters: ['ports', 'raft/types'],
   tools: ['node', 'offline', 'ports'],
   recipes: [
