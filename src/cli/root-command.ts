@@ -3,8 +3,8 @@
 import { Command, Option } from 'commander';
 import { releaseVersion } from '../base/release.ts';
 import { examplesText, withChoices } from './command.ts';
-import { withQuotingHint } from './terminal/failure.ts';
-import { isAllJson, printError } from './terminal/output.ts';
+import { withHint } from './terminal/failure.ts';
+import { isJson, printError } from './terminal/output.ts';
 
 export function rootCommand(): Command {
   const program = new Command('kommander');
@@ -29,7 +29,7 @@ export function rootCommand(): Command {
     .addHelpText('after', examples)
     .configureOutput({
       writeErr: (text) => {
-        if (!isAllJson(program)) printError(withQuotingHint(text));
+        if (!isJson(program)) printError(withHint(text));
       },
     })
     .exitOverride();

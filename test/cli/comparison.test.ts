@@ -25,14 +25,14 @@ test('verify names the replica that differs, and only a confirmed rebuild overwr
 
   t.mock.method(KeyValueMachine.prototype, 'apply', withFlippedBit('k'));
   await run('put k 0');
-  const found = await run('verify 1 --json');
+  const found = await run('verify 1 --output json');
   const { outcome, partitions } = JSON.parse(found.stdout) as VerificationJson;
   const [[trusted] = [], [odd = ''] = []] = partitions[0]?.groups ?? [];
   assert.deepEqual([found.code, outcome], [5, 'different']);
   const line = `rebuild 1 --node ${odd} --from ${trusted}`;
   assert.ok((await run('verify')).stdout.includes(`kommander ${line}\n`));
 
-  for (const refused of [`${line} --json`, `${line} --confirm ${trusted}`]) {
+  for (const refused of [`${line} --output json`, `${line} --confirm ${trusted}`]) {
     const { code, stderr } = await run(refused);
     assert.equal(code, 2);
     assert.match(stderr, /not confirmed/);

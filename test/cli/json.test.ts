@@ -142,8 +142,6 @@ test('every command prints only JSON, and an error only on standard error (slow)
       assert.deepEqual([stdout, error?.code], ['', expected], message);
     else assert.partialDeepStrictEqual(result ?? {}, expected, message);
   }
-  const old = await runCommand(['partitions', 'remove', '9', '--json', '--http', url]);
-  assert.match(old.stderr, /^kommander: /, 'with --json an error is text');
 });
 
 test('a server says as JSON that it is ready', async () => {

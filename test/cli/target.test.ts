@@ -46,7 +46,7 @@ test('a flag wins over a variable and the default profile, and no token goes to 
     ['get k', token, 'a profile'],
     [`get k --token-file ${home}/token`, {}, 'a flag'],
     [`get k --url ${c}`, { KOMMANDER_URL: b }, 'c -'],
-    [`get k --http ${c}`, chosen, 'c -'],
+    [`get k --url ${c}`, chosen, 'c -'],
     [`get k --url ${b}/`, chosen, 'b profile'],
     ['get k', { KOMMANDER_URL: `"${c}, ${b}"\r`, ...token }, 'c variable'],
     ['--profile other get -- -k', { KOMMANDER_URL: a, ...token, ...chosen }, 'c -'],
@@ -58,7 +58,8 @@ test('a flag wins over a variable and the default profile, and no token goes to 
     ['get k', { KOMMANDER_PROFILE: '' }, /no profile ""/],
     ['get k', { KOMMANDER_URL: '' }, /KOMMANDER_URL: it is empty/],
     ['profiles', { KOMMANDER_PROFILE_FILE: join(home, 'none') }, /cannot be read/],
-    [`get k --url ${a} --http ${c}`, {}, /cannot be used with/],
+    [`get k --http ${c}`, {}, /unknown option '--http'; did you mean --url\?\n/],
+    ['status --json', {}, /unknown option '--json'; did you mean --output json\?\n/],
   ];
   for (const [line, env, expected] of cases) {
     const { code, stdout, stderr } = await runCommand(line.split(' '), {
@@ -168,7 +169,7 @@ test('a node that takes no part in the cluster is asked last', async (t) => {
   ];
   const urls = await Promise.all(idle);
   const ask = async (...last: string[]): Promise<string> =>
-    (await runCommand(['members', '--json', '--url', [...urls, ...last].join()])).stdout;
+    (await runCommand(['members', '--output', 'json', '--url', [...urls, ...last].join()])).stdout;
   assert.equal(await ask(await nodeWith({ status: 'running' })), '[{"status":"running"}]\n');
   assert.equal(await ask(), '[{"status":"refused"}]\n');
 });

@@ -156,7 +156,7 @@ async function assertClientServed({ url }: NodeProcess, key: string): Promise<vo
 }
 
 async function succeed(command: readonly string[], node: NodeProcess | undefined): Promise<void> {
-  const { code, stderr } = await runCommand([...command, '--http', `${node?.url}`]);
+  const { code, stderr } = await runCommand([...command, '--url', `${node?.url}`]);
   assert.equal(code, 0, stderr);
 }
 

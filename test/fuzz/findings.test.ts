@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import { crc32 } from 'node:zlib';
 import { MalformedBytesError, writeUint32, writeUint53 } from '../../src/base/bytes.ts';
 import { isErrorDetails } from '../../src/base/errors.ts';
-import { httpPeers, parsePeerUrls } from '../../src/cli/remote/log-peers.ts';
+import { httpPeers } from '../../src/cli/remote/log-peers.ts';
 import { request } from '../../src/cli/remote/requests.ts';
 import { targetAt } from '../../src/cli/remote/target.ts';
 import { decodeSystemState, genesisState } from '../../src/cluster/system-state.ts';
@@ -29,6 +29,7 @@ import {
 } from '../../src/node/shared/formats/snapshot-descriptor.ts';
 import { encodeRuns, layOutRun } from '../../src/ports/run.ts';
 import { EntryKind } from '../../src/raft/types.ts';
+import { nodeUrls } from '../../src/server/input/urls.ts';
 import { readState } from '../../src/server/keys/store/snapshot.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
 import { FrameDecoder } from '../../src/transport/frames/frame-decoder.ts';
@@ -313,7 +314,7 @@ test('a state of an unknown version is refused with its first piece', async () =
 
 test('slashes at the end of a URL are left out, and those before them are not', () => {
   const slashes = '/'.repeat(100_000);
-  assert.deepEqual(parsePeerUrls(`http://a${slashes}x,http://b${slashes}`), [
+  assert.deepEqual(nodeUrls(`http://a${slashes}x,http://b${slashes}`, '--url'), [
     `http://a${slashes}x`,
     'http://b',
   ]);

@@ -6,7 +6,6 @@ import { ByteWriter, writeUint32 } from '../../src/base/bytes.ts';
 import { encode } from '../../src/base/codec.ts';
 import { formatEndpoint, parseEndpoint } from '../../src/base/endpoint.ts';
 import { readDemoOptions } from '../../src/cli/demo/options.ts';
-import { parsePeerUrls } from '../../src/cli/remote/log-peers.ts';
 import { parseProfiles } from '../../src/cli/remote/profiles.ts';
 import { keyLines } from '../../src/client/protocol/key-lines.ts';
 import { checksumOf } from '../../src/frozen/builds/format.ts';
@@ -20,6 +19,7 @@ import { parsePreconditions } from '../../src/net/http/preconditions.ts';
 import { parseInteger, parseQuery, parseTarget } from '../../src/net/http/request-target.ts';
 import { jsonOf } from '../../src/net/index.ts';
 import { checkedCall } from '../../src/recipes/node/remote-recipes.ts';
+import { nodeUrls } from '../../src/server/input/urls.ts';
 import {
   commandOf,
   parseGroup,
@@ -454,11 +454,11 @@ export const serverDecoders: readonly Decoder[] = [
     bytesPerByte: 200,
   }),
   decoderOf({
-    name: 'peer-urls',
-    covers: ['cli/remote/log-peers.ts#parsePeerUrls'],
+    name: 'node-urls',
+    covers: ['server/input/urls.ts#nodeUrls'],
     form: 'text',
     samples: [textSample('http://127.0.0.1:7101,https://b.example/x/')],
-    decode: (bytes) => parsePeerUrls(textOf(bytes)),
+    decode: (bytes) => nodeUrls(textOf(bytes), '--url'),
     encode: (urls) => textSample(urls.join(',')),
     throws: ['INVALID_OPTION'],
     bytesPerByte: 200,

@@ -95,7 +95,7 @@ test('inspect shows whose store it is, every partition, and entries; it writes n
   assert.match(system ?? '', /^0 +1 +2 +2 +\d+ +1 +1 +1 +2 +0 +- +0$/);
   assert.match(one ?? '', /^1 +1 +6 +6 +\d+ +1 +1 +1 +6 +6 +- +0$/);
 
-  const json = jsonOf((await wal('inspect', path, '--json')).stdout);
+  const json = jsonOf((await wal('inspect', path, '--output', 'json')).stdout);
   assert.equal(json.engine, 'rocksdb');
   const members = [{ nodeId: 'a', replicaId: 1, endpoint: '127.0.0.1:1', nonce: null }];
   assert.deepEqual(json.node.members, members);
@@ -121,7 +121,8 @@ test('inspect shows whose store it is, every partition, and entries; it writes n
     '3',
     '--count',
     '2',
-    '--json',
+    '--output',
+    'json',
   );
   const lines = some.stdout
     .trim()
@@ -157,7 +158,7 @@ test('verify exits with 0 for a whole store, 1 for a damaged one, 2 when it coul
     /^damaged: the store: the metadata of the store is damaged: the bootstrap record/m,
   );
   assert.match(damaged.stdout, /^2 places are damaged$/m);
-  const json = jsonOf((await wal('verify', path, '--json')).stdout);
+  const json = jsonOf((await wal('verify', path, '--output', 'json')).stdout);
   assert.deepEqual([json.damageCount, json.damages[0]?.index], [2, 3]);
   const inspected = await wal('inspect', path);
   assert.equal(inspected.code, 0);
@@ -232,7 +233,7 @@ for (const engine of Object.keys(durableEngines)) {
       for (const command of [
         ['inspect', path],
         ['convert', path, `${path}-2`, '--engine', 'rocksdb'],
-        ['repair', path, '--from', 'http://127.0.0.1:1'],
+        ['repair', path, '--url', 'http://127.0.0.1:1'],
       ]) {
         const { code, stderr } = await wal(...command);
         assert.match(stderr, /is open: stop the node that uses it.*\(WAL_LOCKED\)/);
@@ -276,7 +277,7 @@ test('a partition that vanished, or whose hard state is older than its log, is d
     assert.equal(found.code, 1, found.stderr);
     const what = `damaged: partition 1: there is no hard state of term ${term} or later\n`;
     assert.ok(found.stdout.includes(what), found.stdout);
-    const refused = await wal('repair', path, '--from', 'http://127.0.0.1:1');
+    const refused = await wal('repair', path, '--url', 'http://127.0.0.1:1');
     assert.match(refused.stderr, /may have forgotten a vote.*\(REPAIR_REFUSED\)/);
   }
   // Made again, it would vote again where it has voted.
@@ -360,7 +361,7 @@ for (const engine of Object.keys(durableEngines)) {
       assert.ok(found.stdout.includes(`\ndamaged: ${place}: the snapshot: `), found.stdout);
       assert.match(found.stdout, what);
       assert.match(found.stdout, /^1 place is damaged$/m);
-      const repaired = await wal('repair', path, '--from', 'http://127.0.0.1:1');
+      const repaired = await wal('repair', path, '--url', 'http://127.0.0.1:1');
       assert.equal(repaired.code, 1);
       assert.match(
         repaired.stderr,
@@ -416,7 +417,7 @@ test('a wrong command line exits with 2 and says what would be right (slow)', as
       /"paper" is not valid: expected one of rocksdb, segment, sqlite/,
     ],
     [['repair', 'x'], /name the running peers with --url or --profile/],
-    [['repair', 'x', '--from', 'b:1'], /"b:1" is not a URL/],
+    [['repair', 'x', '--url', 'ftp://b'], /"ftp:\/\/b" is not a URL/],
     [['polish'], /unknown command 'polish'/],
   ];
   for (const [parameters, message] of cases) {

@@ -63,7 +63,7 @@ test('a store with retired, released, sealed and split partitions is shown, veri
       /\nremoved or merged: 1\nmoved to other nodes: 4\nsealed for a merge: 3 into 5\n$/,
     );
   }
-  assert.match(await wal('inspect', path, '--json'), /"name":"p5-i\d+-t\d+-split"/);
+  assert.match(await wal('inspect', path, '--output', 'json'), /"name":"p5-i\d+-t\d+-split"/);
   const entriesOf = (id: number): Promise<string> =>
     wal('inspect', path, '--partition', `${id}`, '--count', '100');
   assert.match(

@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { isKommanderError } from '../../src/base/errors.ts';
-import { httpPeers, logReader, parsePeerUrls } from '../../src/cli/remote/log-peers.ts';
+import { httpPeers, logReader } from '../../src/cli/remote/log-peers.ts';
 import { firstRangeState } from '../../src/node/replica/state/ranges.ts';
 import { encodeDescriptor } from '../../src/node/shared/formats/snapshot-descriptor.ts';
 import { repairedItems } from '../../src/offline/repair/entries.ts';
@@ -452,15 +452,6 @@ function otherPayload(entry: Entry): Entry {
   return { ...entry, bytes: Uint8Array.of(1, 2, 3), start: 0, end: 3 };
 }
 
-test('peers are given as URLs', () => {
-  assert.deepEqual(parsePeerUrls('http://a:1,https://b:2/'), ['http://a:1', 'https://b:2']);
-  for (const text of ['', 'a:1', 'http://a:1,', 'ftp://a'])
-    assert.throws(
-      () => parsePeerUrls(text),
-      (error) => isKommanderError(error, 'INVALID_OPTION'),
-    );
-});
-
 test(
   'on Windows a store with databases is repaired and converted, unless a node opens it meanwhile (slow)',
   imitatesWindows,
@@ -492,7 +483,7 @@ test(
       promisify(execFile)(process.execPath, [main, 'wal', ...words], {
         env: { ...process.env, ...likeWindows },
       });
-    await wal('repair', path, '--from', cluster.url('a'));
+    await wal('repair', path, '--url', cluster.url('a'));
     await wal('convert', path, `${path}-2`, '--engine', 'sqlite');
     assert.deepEqual((await survey(`${path}-2`)).damages, []);
     assert.equal(await readFile(join(`${path}-2`, 'state', 'database'), 'utf8'), 'rows');

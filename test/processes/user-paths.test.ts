@@ -44,7 +44,7 @@ test('three servers whose leader is killed', async (t) => {
   await t.test('answer the command line', async () => {
     await client.put('greeting', 'hello');
     const url = nodes.find(({ hasEnded }) => !hasEnded)?.url ?? '';
-    const { code, stdout, stderr } = await startCommand(['get', 'greeting', '--http', url]);
+    const { code, stdout, stderr } = await startCommand(['get', 'greeting', '--url', url]);
     assert.deepEqual({ code, stdout }, { code: 0, stdout: 'hello' }, stderr);
   });
 });

@@ -127,7 +127,7 @@ test('a connection that is lost leaves no backup behind, and the command says so
     yield Uint8Array.of(0, 0);
   })();
   const path = await folder(t);
-  const outcome = await runCommand(['backup', '--http', url, '--out', join(path, 'backup')]);
+  const outcome = await runCommand(['backup', '--url', url, '--out', join(path, 'backup')]);
   assert.equal(outcome.code, 1);
   // Before or behind the head of the answer: nobody can say when what was sent arrives.
   assert.match(outcome.stderr, /TRANSPORT_FAILED|OUTCOME_UNKNOWN/);
@@ -147,7 +147,7 @@ test('a backup that has no place to go to ends at once, here and on the node (sl
       ended.resolve();
     }
   })();
-  const outcome = await startCommand(['backup', '--http', url, '--out', await folder(t)]);
+  const outcome = await startCommand(['backup', '--url', url, '--out', await folder(t)]);
   assert.equal(outcome.code, 1);
   assert.match(outcome.stderr, /already exists/);
   await ended.promise;
@@ -223,7 +223,7 @@ test('a cluster of three that is written to is copied; the copy becomes one of t
 
   const before = new Map(acknowledged);
   const directory = join(path, 'backup');
-  const taken = await runCommand(['backup', '--http', old[1]?.url ?? '', '--out', directory]);
+  const taken = await runCommand(['backup', '--url', old[1]?.url ?? '', '--out', directory]);
   assert.equal(taken.code, 0, taken.stderr);
   assert.match(taken.stdout, /backup of node b, .*4 partitions/s);
   writing.isOver = true;
@@ -302,7 +302,7 @@ test('restore refuses damage, a directory in use, and an engine that forgets (sl
   assert.ok(place !== undefined);
   const running = await start(places);
   const directory = join(path, 'backup');
-  const taken = await runCommand(['backup', '--http', place.url, '--out', directory]);
+  const taken = await runCommand(['backup', '--url', place.url, '--out', directory]);
   assert.equal(taken.code, 0, taken.stderr);
   await stop(running);
   const used = await runCommand(restoreTo(place, directory));

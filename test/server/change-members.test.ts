@@ -25,7 +25,7 @@ test('the members of all partitions are changed and shown by commands (slow)', a
   const flags = { partitions: '2', wal: 'memory' };
   const places = await servers.form((id) => servers.serveFlags(id, flags));
   const on = (at: number) => (words: string) =>
-    runCommand(['members', ...words.split(' '), '--http', places[at]?.url ?? '']);
+    runCommand(['members', ...words.split(' '), '--url', places[at]?.url ?? '']);
   const [onA, onC] = [on(0), on(2)];
 
   assert.deepEqual(lines(await onA('remove b --plan')), [
@@ -56,7 +56,7 @@ test('the members of all partitions are changed and shown by commands (slow)', a
     'done',
   ]);
   await until('a shows it', async () => {
-    const { stdout } = await runCommand(['members', '--http', places[0]?.url ?? '']);
+    const { stdout } = await runCommand(['members', '--url', places[0]?.url ?? '']);
     return /^b .* 1-2 +0 +-$/m.test(stdout) && /^c .* 1-2 +- +-$/m.test(stdout);
   });
 
@@ -92,7 +92,7 @@ test('a node of an earlier version cannot do it, and the user is told to upgrade
   });
   t.after(() => old.close());
   const url = await urlOf(old);
-  const { code, stderr } = await runCommand(['members', 'remove', 'b', '--http', url]);
+  const { code, stderr } = await runCommand(['members', 'remove', 'b', '--url', url]);
   assert.equal(code, 1);
   assert.match(stderr, /runs an earlier version, which cannot do this: upgrade it/);
 });
@@ -126,7 +126,7 @@ test('a change that takes long is continued by further requests, and the user he
   });
   t.after(() => server.close());
   const url = await urlOf(server);
-  const outcome = await runCommand(['members', 'promote', 'b', '--http', url]);
+  const outcome = await runCommand(['members', 'promote', 'b', '--url', url]);
   assert.equal(lines(outcome).at(-1), 'done');
   assert.equal(
     outcome.stderr,
@@ -146,7 +146,7 @@ test('--watch shows the members again when they change, until it is interrupted 
   });
   t.after(() => server.close());
   const child = spawn(process.execPath, [
-    ...[entryFile, 'members', '--watch', '--http', await urlOf(server)],
+    ...[entryFile, 'members', '--watch', '--url', await urlOf(server)],
   ]);
   t.after(() => child.kill('SIGKILL'));
   let printed = '';

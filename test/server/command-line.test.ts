@@ -76,8 +76,8 @@ test('a wrong command line exits with 2 and says what would be right (slow)', as
     [['demo', '--wal', 'memory', '--kill-leader-every', '5'], /cannot be used with --wal memory/],
     [['dance'], /unknown command 'dance'/],
     [['get'], /missing required argument 'KEY'\n.*put arguments that begin with - last/],
-    [['get', 'k', '--http', 'http://:'], /is not a URL/],
-    [['get', 'k', '--http', 'ftp://127.0.0.1'], /"ftp:\/\/127.0.0.1" is not a URL such as http:/],
+    [['get', 'k', '--url', 'http://:'], /is not a URL/],
+    [['get', 'k', '--url', 'ftp://127.0.0.1'], /"ftp:\/\/127.0.0.1" is not a URL such as http:/],
     [['certs', 'dev', '--nodes', 'a', '--days', 'x'], /--days: NaN is not a whole number/],
   ];
   for (const [parameters, message] of cases) {
@@ -114,7 +114,7 @@ test('certs dev writes what mutual TLS needs, and says how a node is started wit
 
 test('put, get, delete, status, members and transfer speak to a node and print what it says (slow)', async (t) => {
   const { url, service } = await openFake(t);
-  const at = ['--http', url];
+  const at = ['--url', url];
   const written = await runCommand(['put', 'a/b', 'value', ...at]);
   assert.equal(written.code, 0, written.stderr);
   assert.match(written.stdout, /"index":1,/);
@@ -138,13 +138,16 @@ test('put, get, delete, status, members and transfer speak to a node and print w
   const status = (await runCommand(['status', ...at])).stdout;
   assert.match(status, /node a is running, cluster fake-cluster/);
   assert.match(status, /^1 +leader +3 +a /m);
-  const json = (await runCommand(['status', '--json', ...at])).stdout;
+  const json = (await runCommand(['status', '--output', 'json', ...at])).stdout;
   assert.match(json, /^\{"node":"a",/);
 
   const members = (await runCommand(['members', ...at])).stdout;
   assert.match(members, /^node {2}replica {2}endpoint +state +voter {2}learner {2}readmitting$/m);
   assert.match(members, /^a +1 +127\.0\.0\.1:8001 {2}reachable {2}1-2 +- +-$/m);
-  assert.match((await runCommand(['members', '--json', ...at])).stdout, /^\{"members":\[/);
+  assert.match(
+    (await runCommand(['members', '--output', 'json', ...at])).stdout,
+    /^\{"members":\[/,
+  );
   const readmitted = await runCommand(['members', 'readmit', 'b', ...at]);
   assert.equal(readmitted.stdout, '{"node":"b","replica":1026}\n', readmitted.stderr);
   assert.equal((await runCommand(['members', 'readmit', ...at])).code, 2);
@@ -157,12 +160,12 @@ test('put, get, delete, status, members and transfer speak to a node and print w
 
 test('status says in words why the node failed, that the disk is full, and which replica stopped and why', async (t) => {
   const { url, service } = await openFake(t);
-  const healthy = (await runCommand(['status', '--http', url])).stdout;
+  const healthy = (await runCommand(['status', '--url', url])).stdout;
   assert.doesNotMatch(healthy, /full|stopped/);
   service.failure = 'the data directory is an older copy';
   service.diskFull = true;
   service.stopped = 'the state machine failed';
-  const status = (await runCommand(['status', '--http', url])).stdout;
+  const status = (await runCommand(['status', '--url', url])).stdout;
   assert.match(status, /^the data directory is an older copy$/m);
   assert.match(status, /^the disk of its log store is full/m);
   assert.match(status, /^partition 1 stopped: the state machine failed$/m);
@@ -170,12 +173,12 @@ test('status says in words why the node failed, that the disk is full, and which
 
 test('a key that paths do not have is written and listed; one that is no text is refused, and not changed (slow)', async (t) => {
   const { url, service } = await openFake(t);
-  const { code, stderr } = await runCommand(['put', '--http', url, '--', '..', '-v']);
+  const { code, stderr } = await runCommand(['put', '--url', url, '--', '..', '-v']);
   assert.equal(code, 0, stderr);
-  assert.equal((await runCommand(['list', '--http', url])).stdout, '..\n');
+  assert.equal((await runCommand(['list', '--url', url])).stdout, '..\n');
   const callCount = service.calls.length;
   // Arguments that Node.js gives to a process are always text.
-  const shell = `"$0" "$1" put "$(printf 'k\\377')" v --http ${url}`;
+  const shell = `"$0" "$1" put "$(printf 'k\\377')" v --url ${url}`;
   const refused = spawnSync('sh', ['-c', shell, process.execPath, entryFile]);
   assert.match(refused.stderr.toString(), /KEY: it is not UTF-8, .*: give it with --encoded/);
   assert.equal(refused.status, 2);
@@ -185,7 +188,7 @@ test('a key that paths do not have is written and listed; one that is no text is
 test('a client command says that nothing listens', async (t) => {
   const api = await openFakeApi({ listen: '127.0.0.1:0' });
   await api.close();
-  const { code, stderr } = await runCommand(['get', 'k', '--http', api.endpoint]);
+  const { code, stderr } = await runCommand(['get', 'k', '--url', api.endpoint]);
   assert.match(
     stderr,
     new RegExp(`no server listens at http://${api.endpoint}; is a node running`),
@@ -194,7 +197,7 @@ test('a client command says that nothing listens', async (t) => {
   t.mock.method(dns, 'lookup', (_name: string, _options: object, done: (error: Error) => void) => {
     setImmediate(done, Object.assign(new Error('ENOTFOUND'), { syscall: 'getaddrinfo' }));
   });
-  const nowhere = await runCommand(['put', 'k', 'v', '--http', 'kommander.invalid:7101']);
+  const nowhere = await runCommand(['put', 'k', 'v', '--url', 'kommander.invalid:7101']);
   assert.match(nowhere.stderr, /kommander.invalid:7101 cannot be reached: .*TRANSPORT_FAILED/);
   assert.doesNotMatch(nowhere.stderr, /cause/, 'the message says it');
 });
@@ -217,7 +220,7 @@ test('commands ask with the token of a file or a variable, and say what is missi
   const api = await openFakeApi({ listen: '127.0.0.1:0', tokens: { token } });
   t.after(() => api.close());
   api.attach(fakeService());
-  const at = ['--http', api.endpoint];
+  const at = ['--url', api.endpoint];
   const withFile = [...at, '--token-file', file];
   assert.equal((await runCommand(['put', 'k', 'v', ...withFile])).code, 0);
   const env = { KOMMANDER_HTTP_TOKEN: token };
@@ -239,10 +242,7 @@ test('commands ask with the token of a file or a variable, and say what is missi
     [['--token-file', join(directory, 'none')], /cannot be read/],
     [['--certificate', file], /--certificate needs --key/],
     [['--ca', file], /--ca: .* does not contain a certificate in PEM/],
-    [
-      ['--http', 'https://user:word@127.0.0.1'],
-      /--http: the URL of a node has no name or password/,
-    ],
+    [['--url', 'https://user:word@127.0.0.1'], /--url: the URL of a node has no name or password/],
   ];
   for (const [flags, message] of cases) {
     const { code, stderr } = await runCommand(['status', ...at, ...flags]);

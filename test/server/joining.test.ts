@@ -32,7 +32,7 @@ async function open(
 }
 
 function attempt({ url }: ServerPlace, words: string): Promise<Outcome> {
-  return runCommand(`members ${words} --http ${url}`.split(/ +/));
+  return runCommand(`members ${words} --url ${url}`.split(/ +/));
 }
 
 async function members(place: ServerPlace, words = ''): Promise<string> {
@@ -58,7 +58,7 @@ test('a server says why it waits, ends on SIGTERM, joins, exits when it is remov
       const unready = await fetch(`${d.url}/readyz`);
       assert.equal(unready.status, 503);
       assert.ok(!(await unready.text()).includes(join), 'anybody may ask this route');
-      const { stderr } = await runCommand(['status', '--http', d.url]);
+      const { stderr } = await runCommand(['status', '--url', d.url]);
       assert.match(stderr, /waits for its cluster: no member of a cluster has answered/);
       assert.equal(await d.end('SIGTERM'), 0);
 

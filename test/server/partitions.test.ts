@@ -12,7 +12,7 @@ import { type FakeService, fakeError, fakeService, openFakeApi } from './fake-no
 
 /** What a command prints, which must end with this exit code. */
 async function printed(url: string, line: string, exitCode = 0): Promise<string> {
-  const { code, stdout, stderr } = await runCommand([...line.split(' '), '--http', url]);
+  const { code, stdout, stderr } = await runCommand([...line.split(' '), '--url', url]);
   assert.equal(code, exitCode, `${line}: ${stderr}`);
   return exitCode === 0 ? stdout : stderr;
 }

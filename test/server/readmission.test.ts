@@ -29,7 +29,7 @@ test('a node whose disk was emptied is readmitted under load, and nothing that w
   const early = await fetch(`${b.url}/v1/kv/early`, { method: 'PUT', body: 'x' });
   assert.equal(((await early.json()) as { code: string }).code, 'NODE_WIPED');
 
-  const { stdout } = await runCommand(['members', 'readmit', 'b', '--http', c.url]);
+  const { stdout } = await runCommand(['members', 'readmit', 'b', '--url', c.url]);
   assert.deepEqual(JSON.parse(stdout), { node: 'b', replica: 1_026 });
   for (const node of nodes) {
     await until(`${node.nodeId} sees b vote everywhere`, async () => {

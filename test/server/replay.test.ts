@@ -56,8 +56,8 @@ test('replay --from leaves out what came before, and does it all the same', asyn
   assert.equal(stdout, shown.replace(/#1 tick[\s\S]*?(?=#4)/, ''));
 });
 
-test('replay --json prints lines of JSON, the outcome last', async () => {
-  const { code, stdout } = await runCommand(['replay', sampleFile, '--json']);
+test('replay --output json prints lines of JSON, the outcome last', async () => {
+  const { code, stdout } = await runCommand(['replay', sampleFile, '--output', 'json']);
   assert.equal((await runCommand(['replay', sampleFile, '--output', 'json'])).stdout, stdout);
   assert.equal(code, 0);
   const lines = stdout

@@ -102,7 +102,7 @@ test('the command prints lines of JSON and continues from a revision; a watch ne
   const { url, watch } = await open(t, { httpToken: token });
   await assertError(await watch(), 401, 'NOT_AUTHENTICATED');
   const run = (...words: string[]) =>
-    runCommand([...words, '--http', url], { KOMMANDER_HTTP_TOKEN: token });
+    runCommand([...words, '--url', url], { KOMMANDER_HTTP_TOKEN: token });
   const lastOf = async (...words: string[]) => {
     const { stdout, stderr } = await run('watch', 'a/', '--count', '1', ...words);
     assert.equal(stderr, '');
@@ -116,5 +116,5 @@ test('the command prints lines of JSON and continues from a revision; a watch ne
   assert.equal((await lastOf('--from', revision)).type, 'delete');
   assert.match((await run('watch', '--from', '7')).stderr, /a revision is the id of an event/);
   assert.match((await run('watch', '--count', '0')).stderr, /--count/);
-  assert.match((await runCommand(['watch', '--http', url])).stderr, /--token-file/);
+  assert.match((await runCommand(['watch', '--url', url])).stderr, /--token-file/);
 });

@@ -125,7 +125,7 @@ export function addDemoCommand(program: Command, entryFile: string): void {
   });
   addOptions(command, demoOptionTable);
   command.action(async (flags: Record<string, unknown>) => {
-    const options = readDemoOptions({ ...flags, json: isJson(command) });
+    const options = readDemoOptions({ ...flags, json: isJson(command) || flags.json === true });
     const { runDemo } = await import('../demo/demo.ts');
     process.exitCode = await runDemo(options, entryFile, (text) =>
       note(command, ...text.split('\n')),

@@ -12,8 +12,7 @@ import {
   skipInStore,
   withClosedStore,
 } from '../../offline/index.ts';
-import { credentialsOf } from '../remote/http-client.ts';
-import { httpPeers, parsePeerUrls } from '../remote/log-peers.ts';
+import { httpPeers } from '../remote/log-peers.ts';
 import { probe } from '../remote/requests.ts';
 import { namedTargetOf } from '../remote/target.ts';
 import { isJson, jsonLine, note, print } from '../terminal/output.ts';
@@ -103,11 +102,9 @@ export async function runRepair(command: Command, path: string): Promise<void> {
  * node, so URLs that do not answer are left out.
  */
 async function peersOf(command: Command): Promise<RepairPeers> {
-  const { from, url, http, profile } =
-    command.optsWithGlobals<Record<string, string | undefined>>();
-  if (from !== undefined) return httpPeers(parsePeerUrls(from), credentialsOf(command.opts()));
+  const { url, profile } = command.optsWithGlobals<Record<string, string | undefined>>();
   // A default could name another cluster with the same id, such as the one for staging.
-  const target = (url ?? http ?? profile) === undefined ? undefined : namedTargetOf(command);
+  const target = (url ?? profile) === undefined ? undefined : namedTargetOf(command);
   if (target === undefined) {
     throw usageError('name the running peers with --url or --profile: a repair uses no default', {
       option: 'url',

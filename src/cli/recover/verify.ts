@@ -38,8 +38,8 @@ export async function runVerify(
   file: string,
   paths: readonly string[],
 ): Promise<void> {
-  const { url, http, profile } = command.opts<Record<string, string>>();
-  if (paths.length > 0 && (url ?? http ?? profile) !== undefined)
+  const { url, profile } = command.opts<Record<string, string>>();
+  if (paths.length > 0 && (url ?? profile) !== undefined)
     throw usageError('give either directories or a running cluster', { option: 'url' });
   const plan = await loadPlan(file);
   const checks = await withProgress(command, 'verifying', async (progress) => {

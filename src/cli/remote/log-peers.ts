@@ -4,10 +4,8 @@ import * as v from 'valibot';
 import { isKommanderError } from '../../base/errors.ts';
 import { httpStatusOf } from '../../base/http-errors.ts';
 import { messageOf } from '../../base/thrown.ts';
-import { usageError } from '../../base/usage-error.ts';
 import { fieldsIn } from '../../client/protocol/answers.ts';
 import { type LogPeer, peerFailure, type RepairPeers } from '../../offline/index.ts';
-import { nodeUrl } from '../../server/input/urls.ts';
 import {
   bytesOf,
   type Credentials,
@@ -24,22 +22,6 @@ const statusSchema = v.object({
     v.object({ partition: v.number(), compactedIndex: v.number(), lastApplied: v.number() }),
   ),
 });
-
-/**
- * Parses a comma-separated list of URLs.
- *
- * @throws INVALID_OPTION
- */
-export function parsePeerUrls(list: string): string[] {
-  return list.split(',').map((given) => {
-    const text = given.trim();
-    if (/^https?:\/\//i.test(text) && URL.canParse(text)) return nodeUrl(text, '--from');
-    throw usageError(
-      `--from: "${text}" is not a URL of a node's HTTP API, such as http://127.0.0.1:7101`,
-      { option: 'from', value: text },
-    );
-  });
-}
 
 /** The nodes whose HTTP APIs are at `urls`. */
 export function httpPeers(urls: readonly string[], credentials: Credentials): RepairPeers {

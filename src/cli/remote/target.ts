@@ -25,7 +25,6 @@ export interface Target {
 
 interface ClusterFlags extends CredentialFlags {
   readonly url?: string;
-  readonly http?: string;
   readonly profile?: string;
 }
 
@@ -59,7 +58,6 @@ export function targetAt(url: string, credentials: Credentials = {}): Target {
 
 function givenUrls(flags: ClusterFlags, environment: Environment): string[] | undefined {
   if (flags.url !== undefined) return nodeUrls(flags.url, '--url');
-  if (flags.http !== undefined) return nodeUrls(flags.http, '--http');
   const text = environment[clientVariables.url];
   if (text === undefined || flags.profile !== undefined) return undefined;
   return nodeUrls(plainText(text), clientVariables.url);
@@ -86,7 +84,7 @@ function chosenProfile(
   // a profile that the environment names; every other combination is an error.
   const urlOutsideProfile = urls?.find((url) => !profile.urls.includes(url));
   if (urlOutsideProfile === undefined) return profile;
-  const hasUrlFlag = (flags.url ?? flags.http) !== undefined;
+  const hasUrlFlag = flags.url !== undefined;
   if (hasUrlFlag && flags.profile === undefined) return undefined;
   throw badProfile(
     `${urlOutsideProfile} is not an address of profile "${name}" (${profile.urls.join(', ')}), so its credentials are not sent there: ` +

@@ -5,7 +5,7 @@ import { KommanderError, UntypedKommanderError } from '../../base/errors.ts';
 import { errorBody } from '../../base/http-errors.ts';
 import { stackOf } from '../../base/thrown.ts';
 import { lastingExitCodes } from '../../supervisor/index.ts';
-import { isAllJson, printError } from './output.ts';
+import { isJson, printError } from './output.ts';
 import { linesText } from './table.ts';
 
 export const exitCodes = {
@@ -28,35 +28,40 @@ export class ErrorOfLines extends KommanderError {}
 
 /** Prints what went wrong and returns the exit code. */
 export function reportFailure(command: Command, error: unknown): number {
-  const isJson = isAllJson(command);
+  const wantsJson = isJson(command);
   if (error instanceof CommanderError) {
     if (error.exitCode === 0) return exitCodes.done;
     // Commander has printed the text.
-    if (isJson) printError(errorBody(commanderFailure(error)));
+    if (wantsJson) printError(errorBody(commanderFailure(error)));
     return exitCodes.usage;
   }
   if (error instanceof KommanderError) {
-    printError(isJson ? jsonOf(error) : textOf(error));
+    printError(wantsJson ? jsonOf(error) : textOf(error));
     return error.code === 'INVALID_OPTION' ? exitCodes.usage : exitCodes.failed;
   }
   const bug = new KommanderError(`unexpected error: ${stackOf(error)}`, { code: 'INTERNAL_ERROR' });
-  printError(isJson ? errorBody(bug) : `kommander: ${bug.message}\n`);
+  printError(wantsJson ? errorBody(bug) : `kommander: ${bug.message}\n`);
   return exitCodes.failed;
 }
 
+/** Flags of `serve` and `demo` that are easily tried on other commands, and what these take. */
+const intendedFlags: Readonly<Record<string, string>> = { http: '--url', json: '--output json' };
+
 /**
- * Adds a hint to Commander's "too many arguments", which is mostly caused by an unquoted value with
- * spaces.
+ * Adds a hint to some of Commander's errors. "Too many arguments" is mostly caused by an unquoted
+ * value with spaces.
  */
-export function withQuotingHint(message: string): string {
-  return message.replace(
-    /^(error: too many arguments.*)\./,
-    '$1; put a value with spaces in quotes',
-  );
+export function withHint(message: string): string {
+  return message
+    .replace(/^(error: too many arguments.*)\./, '$1; put a value with spaces in quotes')
+    .replace(
+      /^(error: unknown option '--(http|json)(?:=.*)?')(?:\n\(Did you mean .*)?/,
+      (_all, problem: string, flag: string) => `${problem}; did you mean ${intendedFlags[flag]}?`,
+    );
 }
 
 function commanderFailure({ code, message }: CommanderError): KommanderError {
-  const problem = code === 'commander.help' ? 'a command is missing' : withQuotingHint(message);
+  const problem = code === 'commander.help' ? 'a command is missing' : withHint(message);
   return new UntypedKommanderError(`${problem.replace(/^error: /, '')}; see --help`, {
     code: 'INVALID_OPTION',
   });

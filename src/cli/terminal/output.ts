@@ -26,7 +26,7 @@ export function guardOutput(program: Command): void {
     const message = `the output could not be written: ${error.message}`;
     const code = error.code === 'ENOSPC' ? 'DISK_FULL' : 'INTERNAL_ERROR';
     printError(
-      isAllJson(program)
+      isJson(program)
         ? errorBody(new UntypedKommanderError(message, { code }))
         : `kommander: ${message}\n`,
     );
@@ -43,13 +43,8 @@ export function exitOnClosedPipe(): void {
   });
 }
 
-/** Whether results are printed as JSON. */
+/** Whether results, remarks and errors are printed as JSON. */
 export function isJson(command: Command): boolean {
-  return isAllJson(command) || command.optsWithGlobals().json === true;
-}
-
-/** Whether standard error is JSON as well: with `--output json`, but not with `--json`. */
-export function isAllJson(command: Command): boolean {
   return command.optsWithGlobals().output === 'json';
 }
 
@@ -60,7 +55,7 @@ export function show<Json>(command: Command, json: Json, textOf: (json: Json) =>
 
 /** Prints a remark on standard error. */
 export function note(command: Command, ...lines: readonly string[]): void {
-  printError(isAllJson(command) ? jsonLine({ note: lines.join('\n') }) : linesText(lines));
+  printError(isJson(command) ? jsonLine({ note: lines.join('\n') }) : linesText(lines));
 }
 
 export function jsonLine(json: unknown): string {

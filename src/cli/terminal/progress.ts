@@ -5,7 +5,7 @@ import type { Command } from 'commander';
 import { isKommanderError } from '../../base/errors.ts';
 import { sleep } from '../../base/sleep.ts';
 import { systemClock } from '../../time/system-clock.ts';
-import { isAllJson, jsonLine, printError, setStatusLine } from './output.ts';
+import { isJson, jsonLine, printError, setStatusLine } from './output.ts';
 import { oneLine } from './table.ts';
 
 const redrawMs = 500;
@@ -21,8 +21,8 @@ export async function withProgress<Result>(
   task: string,
   work: (progress: Progress) => Promise<Result>,
 ): Promise<Result> {
-  const isJson = isAllJson(command);
-  const isRedrawn = !isJson && process.stderr.isTTY && process.env.TERM !== 'dumb';
+  const wantsJson = isJson(command);
+  const isRedrawn = !wantsJson && process.stderr.isTTY && process.env.TERM !== 'dumb';
   const everyMs = isRedrawn ? redrawMs : logMs;
   const startMs = systemClock.monotonicMs();
   let dueMs = startMs + everyMs;
@@ -34,7 +34,7 @@ export async function withProgress<Result>(
     const seconds = Math.floor((nowMs - startMs) / 1_000);
     const line = oneLine(`${text} (${seconds} s)`);
     if (isRedrawn) setStatusLine(line);
-    else printError(isJson ? jsonLine({ progress: text, seconds }) : `${line}\n`);
+    else printError(wantsJson ? jsonLine({ progress: text, seconds }) : `${line}\n`);
     dueMs = nowMs + everyMs;
     timer.cancel();
     timer = systemClock.setTimer(everyMs, draw);

@@ -49,7 +49,7 @@ export function verifyText(store: ClosedStore, report: WalReport): string {
   ]);
 }
 
-/** The output of both commands with `--json`. */
+/** The output of both commands with `--output json`. */
 export function reportJson(store: ClosedStore, { survey, node, states }: WalReport): string {
   return jsonLine({
     path: store.path,

@@ -82,7 +82,7 @@ test('reads and listings pass every consistency on, and a bound only with `bound
   await runCommand([
     'get',
     'k',
-    `--http=${api.endpoint}`,
+    `--url=${api.endpoint}`,
     '--consistency=bounded',
     '--max-staleness-ms=9',
   ]);

@@ -203,7 +203,7 @@ test('a node whose both doors ask for certificates is asked by commands that hav
   const url = await server.until('it listens', () => / http=(https:\S+) /.exec(server.stdout)?.[1]);
   const client = filesIn(directory, 'client');
   const credentials = ['--certificate', client.certificateFile, '--key', client.keyFile];
-  const command = [entryFile, 'status', '--http', url, '--ca', caFile];
+  const command = [entryFile, 'status', '--url', url, '--ca', caFile];
   const { stdout } = await promisify(execFile)(process.execPath, [...command, ...credentials]);
   assert.match(stdout, /^node a is /);
   await assert.rejects(promisify(execFile)(process.execPath, command), {
