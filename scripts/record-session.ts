@@ -2,7 +2,7 @@
 // write that is passed on, reads, a snapshot, and its own leadership. Tests play the file to later
 // versions, so one is kept per protocol version.
 //
-//   node scripts/record-session.ts test/fixtures/protocol-1.ndjson
+//   node scripts/record-session.ts test/fixtures/protocol-2.ndjson
 
 import process from 'node:process';
 import { must } from '../src/base/assert.ts';

@@ -101,7 +101,7 @@ test('an option that is unknown or out of range is refused by name', () => {
     backoffMsMin: [0, 60_001],
     backoffMsMax: [49, 600_001],
     inboundSessionsMax: [0, 65_537],
-    protocolVersionMax: [0, 3],
+    protocolVersionMax: [0, 1, 3],
     seed: [-1, 0.5],
   };
   for (const [option, values] of Object.entries(wrongs))
@@ -195,25 +195,27 @@ streamRule(
   },
 );
 
-for (const [protocolVersionMax, lane] of [
-  [2, Lane.snapshot],
-  [1, Lane.bulk],
-] as const) {
-  streamRule(
-    `snapshots go to a peer of protocol ${protocolVersionMax} in the lane ${lane}`,
-    { protocolVersionMax },
-    async (bench) => {
-      const [a, b] = await bench.connectedPair('a', 'b');
-      const [{ connectsSucceeded } = { connectsSucceeded: 0 }] = bench.transports.map((transport) =>
-        transport.stats(),
-      );
-      assert.equal(connectsSucceeded, 2, 'no snapshot was sent yet');
-      while (!a.transport.send('b', Lane.snapshot, numberedFrame(1))) await bench.nextTurn();
-      await b.until(() => b.received.length === 1);
-      assert.equal(b.received[0]?.lane, lane);
-    },
-  );
-}
+streamRule(
+  'snapshots have a lane of their own, which opens at the first one',
+  {},
+  async (bench) => {
+    const [a, b] = await bench.connectedPair('a', 'b');
+    const [{ connectsSucceeded } = { connectsSucceeded: 0 }] = bench.transports.map((transport) =>
+      transport.stats(),
+    );
+    assert.equal(connectsSucceeded, 2, 'no snapshot was sent yet');
+    while (!a.transport.send('b', Lane.snapshot, numberedFrame(1))) await bench.nextTurn();
+    await b.until(() => b.received.length === 1);
+    assert.equal(b.received[0]?.lane, Lane.snapshot);
+  },
+);
+
+test('protocol 1 is refused as an option, with what to do', () => {
+  assert.throws(() => grpcTransport({ protocolVersionMax: 1 }), {
+    code: 'INVALID_OPTION',
+    message: /lacks protocol 1: remove the option/,
+  });
+});
 
 rule('a frame of many appends is split, and all of them arrive in order', {}, async (bench) => {
   const [a, b] = await bench.connectedPair('a', 'b');
@@ -395,7 +397,7 @@ async function openStalledServer() {
   server.on('stream', (stream) => {
     stream.on('error', () => {});
     stream.respond({ ':status': 200, 'content-type': 'application/grpc' });
-    stream.write(acceptedEvent({ clusterId: 'contract', nodeId: 'b', incarnation: 1 }, 1));
+    stream.write(acceptedEvent({ clusterId: 'contract', nodeId: 'b', incarnation: 1 }, 2));
     read.push(
       mayRead.promise.then(() => {
         stream.on('data', (chunk: Uint8Array) => {
@@ -452,15 +454,12 @@ rule(
 interface Stranger {
   readonly answer: Uint8Array;
   readonly reason: RegExp;
-  /** Of the node that calls it. */
-  readonly options?: NetworkTransportOptions;
 }
 
 const strangers: Readonly<Record<string, Stranger>> = {
   'chooses a newer protocol than was offered': {
-    answer: acceptedEvent({ clusterId: 'contract', nodeId: 'b', incarnation: 1 }, 2),
-    reason: /chose protocol 2, which this node does not support/,
-    options: { protocolVersionMax: 1 },
+    answer: acceptedEvent({ clusterId: 'contract', nodeId: 'b', incarnation: 1 }, 3),
+    reason: /chose protocol 3, which this node does not support/,
   },
   'sends a broken event': {
     answer: Buffer.from([0, 0, 0, 0, 1, 0xff]),
@@ -469,7 +468,7 @@ const strangers: Readonly<Record<string, Stranger>> = {
   'sends an event that is too large': { answer: Buffer.from([0, 1, 0, 0, 0]), reason: /16777216/ },
   'accepts twice': {
     answer: Buffer.concat(
-      [1, 1].map((version) =>
+      [2, 2].map((version) =>
         acceptedEvent({ clusterId: 'contract', nodeId: 'b', incarnation: 1 }, version),
       ),
     ),
@@ -477,8 +476,8 @@ const strangers: Readonly<Record<string, Stranger>> = {
   },
 };
 
-for (const [name, { answer, reason, options = {} }] of Object.entries(strangers)) {
-  rule(`a node disconnects from a server that ${name}`, options, async (bench) => {
+for (const [name, { answer, reason }] of Object.entries(strangers)) {
+  rule(`a node disconnects from a server that ${name}`, {}, async (bench) => {
     const server = createHttp2Server();
     const sessions = new Set<{ destroy(): void }>();
     server.on('session', (session) => sessions.add(session));

@@ -396,7 +396,7 @@ function queuedFrames(
 ): { readonly queued: readonly Queued[]; readonly isComplete: boolean } {
   if (!member.network.limits.encode)
     return { queued: [{ encoded: undefined, frame, bytes: 0 }], isComplete: true };
-  const { frames, oversizedCount } = member.encoder.encode(frame, protocolVersionMax);
+  const { frames, oversizedCount } = member.encoder.encode(frame);
   if (oversizedCount > 0) {
     member.context.observer({
       level: 'error',

@@ -30,35 +30,23 @@ async function openNode(t: TestContext) {
   const node = await bench.node({ nodeId: 'a' });
   node.transport.setPeer('b', '127.0.0.1:1');
   clock.advance(1);
-  const accept = (lane: Lane, protocolVersion: number): void =>
+  const accept = (lane: Lane): void =>
     must(connections.get(lane), 'it is being connected').onAccepted(
       {
         ...{ clusterId: 'contract', nodeId: 'b', incarnation: 1 },
-        protocolVersion,
+        protocolVersion: 2,
       },
       { trySend: () => true, waitingCount: 0 },
     );
-  accept(Lane.control, 2);
-  accept(Lane.bulk, 2);
+  accept(Lane.control);
+  accept(Lane.bulk);
   const sendSnapshot = () => node.transport.send('b', Lane.snapshot, numberedFrame(1));
   assert.equal(sendSnapshot(), false);
   clock.advance(1);
-  accept(Lane.snapshot, 2);
+  accept(Lane.snapshot);
   assert.equal(sendSnapshot(), true);
-  return { clock, connections, node, accept, sendSnapshot };
+  return { connections, node };
 }
-
-test('the snapshot lane is closed when the peer returns with a version that does not have it', async (t) => {
-  const { clock, connections, accept, sendSnapshot } = await openNode(t);
-  for (const events of [...connections.values()]) events.onLost('the peer went away');
-  clock.advance(100);
-  assert.equal(connections.size, 3);
-  accept(Lane.control, 1);
-  accept(Lane.bulk, 1);
-  assert.equal(sendSnapshot(), true);
-  clock.advance(10_000);
-  assert.deepEqual([...connections.keys()].sort(), [Lane.bulk, Lane.control]);
-});
 
 test('a snapshot lane that cannot connect is reported, and the peer stays reachable', async (t) => {
   const { connections, node } = await openNode(t);

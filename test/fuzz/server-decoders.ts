@@ -455,7 +455,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'node-urls',
-    covers: ['server/input/urls.ts#nodeUrls'],
+    covers: [],
     form: 'text',
     samples: [textSample('http://127.0.0.1:7101,https://b.example/x/')],
     decode: (bytes) => nodeUrls(textOf(bytes), '--url'),

@@ -4,7 +4,6 @@ import { createHmac } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http2';
 import type { Socket } from 'node:net';
 import { MalformedBytesError } from '../../src/base/bytes.ts';
-import { protocolVersionMax } from '../../src/base/release.ts';
 import {
   type Announcement,
   decodeAnnouncement,
@@ -87,7 +86,7 @@ function runOf(count: number, message: PeerMessage): FrameItem[] {
 const runEnvelope = { from: 1, to: 2, term: 300 } as const;
 
 function encodeFrame(frame: Frame): Uint8Array {
-  const { frames } = frameEncoder.encode(frame, protocolVersionMax);
+  const { frames } = frameEncoder.encode(frame);
   return Buffer.concat(frames.flatMap(({ chunks }) => chunks));
 }
 

@@ -232,7 +232,7 @@ class Replay {
 
   async #say(step: Step<'frame'>): Promise<void> {
     const own = this.#own.get(step.stream);
-    const bytes = new Uint8Array(Buffer.from(step.frame, 'hex'));
+    const bytes = this.#withPresentStart(step.frame);
     if (own !== undefined) {
       const { items } = new FrameDecoder().decode(bytes).frame;
       const { frames } = this.#peerOf(own);
@@ -254,12 +254,24 @@ class Replay {
     await until(() => this.#transport.stats().framesReceived === this.#framesPlayed);
   }
 
+  /** Frames name the member's start id, which is random. Another id would prove a copy. */
+  #withPresentStart(frame: string): Uint8Array {
+    const [recorded] = this.#own.values();
+    const [present] = [...this.#peers.values()].flatMap(({ greetings }) => greetings);
+    const hexOf = (greeting: typeof present): string =>
+      Buffer.from(must(greeting?.['kommander-start-id'], 'the member has greeted')).toString('hex');
+    const changed = frame.replaceAll(hexOf(recorded?.greeting), hexOf(present));
+    return new Uint8Array(Buffer.from(changed, 'hex'));
+  }
+
   /** The node answers the greetings of its peers as the member did. */
   async #checkAnswer(step: Step<'event'>): Promise<void> {
     const played = this.#streams.get(step.stream);
     if (played === undefined) return;
     await until(() => played.events.length > 0);
-    assert.equal(played.events[0], step.event);
+    // Later events are those of the keep-alive, which only the time brings about.
+    const first = this.#steps.find((each) => 'event' in each && each.stream === step.stream);
+    if (step === first) assert.equal(played.events[0], step.event);
   }
 
   #end({ stream }: Step<'isOver'>): void {
@@ -289,27 +301,10 @@ function covers(said: FrameItem, recorded: FrameItem): boolean {
     // Those that only the time brings about do not come while it stands still.
     if (other.type === 'heartbeat' && other.readRound === undefined) return true;
   }
-  // Nodes of that time skip fields that they do not know.
-  if (said.kind === 'raft' && said.message.type === 'requestVote') {
-    const message = { ...said.message, commitIndex: undefined, commitTerm: undefined };
-    return isDeepStrictEqual(shownItems([{ ...said, message }]), shownItems([recorded]));
-  }
-  const known =
-    said.kind === 'genesis'
-      ? {
-          ...said,
-          starts: undefined,
-          roster: undefined,
-          mapVersion: undefined,
-          level: undefined,
-          clusterLevel: undefined,
-          holdGeneration: undefined,
-          hasLedger: undefined,
-          hasServices: undefined,
-          electionPriority: undefined,
-        }
-      : said;
-  return isDeepStrictEqual(shownItems([known]), shownItems([recorded]));
+  // Gossip describes the process and its release, and the time decides when it is sent again.
+  if (said.kind === 'genesis' && recorded.kind === 'genesis')
+    return said.recordHash === recorded.recordHash;
+  return isDeepStrictEqual(shownItems([said]), shownItems([recorded]));
 }
 
 /** A member of the recorded cluster, as the node reaches it. */

@@ -56,7 +56,7 @@ async function longLink(t: TestContext, takesBatches: boolean, options?: Network
   const server = createServer().on('stream', (stream, { ':path': path = '' }) => {
     stream.on('error', () => {}); // the node closes with unanswered requests
     const take = (body: Uint8Array): void => {
-      const accepted = { clusterId: 'contract', nodeId: 'b', incarnation: 1, protocolVersion: 1 };
+      const accepted = { clusterId: 'contract', nodeId: 'b', incarnation: 1, protocolVersion: 2 };
       if (path === handshakeRoute)
         return answerJson(
           stream,
@@ -210,7 +210,7 @@ for (const [what, isRefusal, answer] of [
     let first: Http2Session | undefined;
     const server = createServer().on('stream', (stream, { ':path': path }) => {
       stream.on('error', () => {}).resume();
-      const accepted = { clusterId: 'contract', nodeId: 'b', incarnation: 1, protocolVersion: 1 };
+      const accepted = { clusterId: 'contract', nodeId: 'b', incarnation: 1, protocolVersion: 2 };
       if (path === handshakeRoute)
         return answerJson(stream, 200, encodeAnswer({ accepted, takesBatches: true }));
       first ??= stream.session;

@@ -331,9 +331,9 @@ export const serveOptionTable = {
     byDefault: node.snapshotsFrom.byDefault,
   },
   protocolVersionMax: {
-    value: integer('N', protocolVersionMin, protocolVersionMax),
+    value: integer('N', protocolVersionMin, protocolVersionMax, 'remove the option, on every node'),
     help: 'newest protocol version that this node uses',
-    note: 'a lower one holds a cluster back during an upgrade',
+    note: 'this release has only one',
     byDefault: protocolVersionMax,
   },
   holdGeneration: {

@@ -107,7 +107,7 @@ test('every option can be given as a variable, the config file too', () => {
     watchesMax: '8',
     watchHistoryBytes: '65536',
     snapshotsFrom: 'followers',
-    protocolVersionMax: '1',
+    protocolVersionMax: '2',
     logLevel: 'silent',
     stopWithParent: 'true',
   };

@@ -9,7 +9,6 @@ import '../../../test/support/property-seed.ts';
 import { entries, frame, items, messages } from '../../../test/support/arbitrary-frames.ts';
 import { testSeed } from '../../../test/support/test-size.ts';
 import { isKommanderError } from '../../base/errors.ts';
-import { protocolVersionMax } from '../../base/release.ts';
 import { layOutRun } from '../../ports/run.ts';
 import type { Frame, FrameItem } from '../../ports/transport.ts';
 import { type Entry, EntryKind, type PeerMessage, payloadOf } from '../../raft/types.ts';
@@ -30,7 +29,7 @@ function encodeWhole(value: Frame): Uint8Array {
     frameBytesTarget: 1 << 24,
     headroomBytes: 0,
   });
-  const { frames, oversizedCount } = encoder.encode(value, protocolVersionMax);
+  const { frames, oversizedCount } = encoder.encode(value);
   assert.equal(oversizedCount, 0);
   assert.equal(frames.length, 1);
   const joined = Buffer.concat(frames[0]?.chunks ?? []);
@@ -285,7 +284,7 @@ test('large frames are split between items, and an item above the maximum is lef
     headroomBytes: 5,
   });
   const sent = [propose(5), propose(30), heartbeat, propose(5), propose(18), propose(1), heartbeat];
-  const { frames, oversizedCount } = encoder.encode({ timestamp: 11, items: sent }, 2);
+  const { frames, oversizedCount } = encoder.encode({ timestamp: 11, items: sent });
   assert.equal(oversizedCount, 1);
   assert.ok(frames.length > 1);
   const received: FrameItem[] = [];
@@ -325,10 +324,10 @@ test('a large run is sent without copying its entries', () => {
     frameBytesTarget: 1 << 20,
     headroomBytes: 5,
   });
-  const [first] = encoder.encode(
-    { timestamp: 1, items: [{ kind: 'raft', partitionId: 1, message }] },
-    2,
-  ).frames;
+  const [first] = encoder.encode({
+    timestamp: 1,
+    items: [{ kind: 'raft', partitionId: 1, message }],
+  }).frames;
   assert.equal(first?.chunks[1], proposed.bytes);
 });
 
@@ -348,7 +347,7 @@ test('a piece of a snapshot is sent without copying its bytes', () => {
     checksum: 5,
     bytes,
   };
-  const [first] = encoder.encode({ timestamp: 1, items: [piece] }, 2).frames;
+  const [first] = encoder.encode({ timestamp: 1, items: [piece] }).frames;
   assert.ok(first?.chunks[1] === bytes);
 });
 
@@ -360,8 +359,8 @@ test('a frame that fails to encode does not affect the next one', () => {
   });
   const broken: PeerMessage = { ...heartbeat.message, leaderCommit: -1 };
   const frame = { ...heartbeats(2), items: [heartbeat, { ...heartbeat, message: broken }] };
-  assert.throws(() => encoder.encode(frame, 2), /numbers on the wire are not negative/);
-  const [next] = encoder.encode(heartbeats(1), 2).frames;
+  assert.throws(() => encoder.encode(frame), /numbers on the wire are not negative/);
+  const [next] = encoder.encode(heartbeats(1)).frames;
   assert.deepEqual(Buffer.concat(next?.chunks ?? []), Buffer.from(encodeWhole(heartbeats(1))));
 });
 

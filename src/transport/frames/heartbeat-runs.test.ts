@@ -14,15 +14,15 @@ import { FrameDecoder } from './frame-decoder.ts';
 import { FrameEncoder } from './frame-encoder.ts';
 import { runRowsMax } from './heartbeat-runs.ts';
 
-function encoded(frame: Frame, version: number, frameBytesMax = 1 << 24): Uint8Array[] {
+function encoded(frame: Frame, frameBytesMax = 1 << 24): Uint8Array[] {
   const options = { frameBytesMax, frameBytesTarget: frameBytesMax, headroomBytes: 0 };
-  const { frames, oversizedCount } = new FrameEncoder(options).encode(frame, version);
+  const { frames, oversizedCount } = new FrameEncoder(options).encode(frame);
   assert.equal(oversizedCount, 0);
   return frames.map(({ chunks }) => new Uint8Array(Buffer.concat(chunks)));
 }
 
-function encodedWhole(items: readonly FrameItem[], version: number): Uint8Array {
-  const [first, ...others] = encoded({ timestamp: 300, items }, version);
+function encodedWhole(items: readonly FrameItem[]): Uint8Array {
+  const [first, ...others] = encoded({ timestamp: 300, items });
   assert.ok(first !== undefined && others.length === 0);
   return first;
 }
@@ -36,17 +36,12 @@ function heartbeats(count: number, readRound?: number): FrameItem[] {
   return Array.from({ length: count }, (_, i) => ({ kind: 'raft', partitionId: i + 1, message }));
 }
 
-test('the bytes of a run of heartbeats are the golden ones, and version 1 never gets them', () => {
+test('the bytes of a run of heartbeats are the golden ones', () => {
   const golden = [
     '08ac0212259a0122080110021a0401010101',
     '2208ac02ac02ac02ac022a0cf0a204f0a204f0a204f0a204',
   ].join('');
-  assert.equal(Buffer.from(encodedWhole(heartbeats(4), 2)).toString('hex'), golden);
-  const { items } = fromBinary(FrameSchema, encodedWhole(heartbeats(4), 1));
-  assert.deepEqual(
-    items.map(({ item }) => item.case),
-    ['heartbeat', 'heartbeat', 'heartbeat', 'heartbeat'],
-  );
+  assert.equal(Buffer.from(encodedWhole(heartbeats(4))).toString('hex'), golden);
 });
 
 const number = fc.oneof(fc.nat(300), fc.maxSafeNat(), fc.constant(Number.MAX_SAFE_INTEGER));
@@ -83,10 +78,10 @@ const items: fc.Arbitrary<FrameItem[]> = fc
     ),
   );
 
-test('every mixture of heartbeats arrives as it was sent, in order, in either version (slow)', () => {
+test('every mixture of heartbeats arrives as it was sent, in order (slow)', () => {
   fc.assert(
-    fc.property(items, fc.constantFrom(1, 2), (sent, version) => {
-      const bytes = encodedWhole(sent, version);
+    fc.property(items, (sent) => {
+      const bytes = encodedWhole(sent);
       assert.deepEqual(new FrameDecoder().decode(bytes).frame.items, sent);
       const foreign = fromBinary(FrameSchema, bytes);
       assert.deepEqual(Buffer.from(toBinary(FrameSchema, foreign)), Buffer.from(bytes));
@@ -97,10 +92,10 @@ test('every mixture of heartbeats arrives as it was sent, in order, in either ve
 
 test('a run has a maximum length, and fits into every frame', () => {
   const sent = heartbeats(3 * runRowsMax + 5);
-  assert.equal(fromBinary(FrameSchema, encodedWhole(sent, 2)).items.length, 4);
+  assert.equal(fromBinary(FrameSchema, encodedWhole(sent)).items.length, 4);
   const largest = heartbeats(3 * runRowsMax, Number.MAX_SAFE_INTEGER);
   for (const frameBytesMax of [150, 400, 2_000, 65_536]) {
-    const frames = encoded({ timestamp: 1, items: largest }, 2, frameBytesMax);
+    const frames = encoded({ timestamp: 1, items: largest }, frameBytesMax);
     assert.ok(frames.every(({ byteLength }) => byteLength <= frameBytesMax));
     const received = frames.flatMap((bytes) => new FrameDecoder().decode(bytes).frame.items);
     assert.deepEqual(received, largest);

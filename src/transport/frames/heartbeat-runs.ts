@@ -1,5 +1,5 @@
 // Packs the heartbeats of many partitions into a "run": one item (message) of a frame (the batch
-// that is sent to a peer), with a row per heartbeat. Added in wire protocol version 2. A node with
+// that is sent to a peer), with a row per heartbeat. A node with
 // thousands of idle partitions sends little else, and packed columns take a few bytes per heartbeat
 // instead of a whole message. Only consecutive heartbeats are combined, so that the order of
 // messages is kept.

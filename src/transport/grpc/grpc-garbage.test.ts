@@ -64,8 +64,8 @@ const handshake = {
   'kommander-start-id': 'one',
   'kommander-peer-id': 'a',
   'kommander-lane': 'bulk',
-  'kommander-protocol-min': '1',
-  'kommander-protocol-max': '1',
+  'kommander-protocol-min': '2',
+  'kommander-protocol-max': '2',
 } as const;
 
 function openStream(
@@ -104,7 +104,7 @@ function wireFrame(number: number): Buffer {
     frameBytesTarget: 65_536,
     headroomBytes: prefixBytes,
   });
-  const { frames } = encoder.encode(numberedFrame(number), 1);
+  const { frames } = encoder.encode(numberedFrame(number));
   for (const frame of frames) sealPrefix(frame);
   return Buffer.concat(frames.flatMap(({ chunks }) => chunks));
 }

@@ -66,8 +66,8 @@ const handshake = {
   'kommander-start-id': 'one',
   'kommander-peer-id': 'a',
   'kommander-lane': 'bulk',
-  'kommander-protocol-min': '1',
-  'kommander-protocol-max': '1',
+  'kommander-protocol-min': '2',
+  'kommander-protocol-max': '2',
 } as const;
 
 /** Frames as other implementations see them, made by the generated code. */
@@ -80,9 +80,7 @@ const foreignFrames: readonly Frame[] = (() => {
   return [numberedFrame(1), { timestamp: 2, items: sampleItems }, numberedFrame(3)].map((frame) =>
     fromBinary(
       FrameSchema,
-      new Uint8Array(
-        Buffer.concat(encoder.encode(frame, 1).frames.flatMap(({ chunks }) => chunks)),
-      ),
+      new Uint8Array(Buffer.concat(encoder.encode(frame).frames.flatMap(({ chunks }) => chunks))),
     ),
   );
 })();
@@ -149,7 +147,7 @@ rule('a client made with grpc-js does the handshake and sends frames', async (no
     assert.ok(event.event.case === 'accepted');
     assert.equal(event.event.value.nodeId, 'a');
     assert.equal(event.event.value.clusterId, 'contract');
-    assert.equal(event.event.value.protocolVersion, 1);
+    assert.equal(event.event.value.protocolVersion, 2);
     for (const frame of foreignFrames) stream.write(frame);
     await node.until(() => node.received.length === foreignFrames.length);
     assertFramesArrived(node);
@@ -394,7 +392,7 @@ rule('our client sends frames to a server made with grpc-js', async (node) => {
         create(StreamEventSchema, {
           event: {
             case: 'accepted',
-            value: { clusterId: 'contract', nodeId: 'b', incarnation: 4n, protocolVersion: 1 },
+            value: { clusterId: 'contract', nodeId: 'b', incarnation: 4n, protocolVersion: 2 },
           },
         }),
       );
@@ -426,8 +424,8 @@ rule('our client sends frames to a server made with grpc-js', async (node) => {
 
 rule('a server that answers with another identity is refused by our client', async (node) => {
   const answers = [
-    [{ clusterId: 'other', nodeId: 'b', protocolVersion: 1 }, 'WRONG_CLUSTER'],
-    [{ clusterId: 'contract', nodeId: 'c', protocolVersion: 1 }, 'WRONG_NODE'],
+    [{ clusterId: 'other', nodeId: 'b', protocolVersion: 2 }, 'WRONG_CLUSTER'],
+    [{ clusterId: 'contract', nodeId: 'c', protocolVersion: 2 }, 'WRONG_NODE'],
     [{ clusterId: 'contract', nodeId: 'b', protocolVersion: 9 }, 'PROTOCOL_VERSION'],
   ] as const;
   for (const [value, code] of answers) {

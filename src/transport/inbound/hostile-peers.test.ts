@@ -60,7 +60,7 @@ async function openTarget(
 const handshake = {
   ...{ 'kommander-cluster-id': 'contract', 'kommander-node-id': 'stranger' },
   ...{ 'kommander-incarnation': '1', 'kommander-start-id': 'one', 'kommander-peer-id': 'a' },
-  ...{ 'kommander-lane': 'bulk', 'kommander-protocol-min': '1', 'kommander-protocol-max': '1' },
+  ...{ 'kommander-lane': 'bulk', 'kommander-protocol-min': '2', 'kommander-protocol-max': '2' },
 } as const;
 const nonce = { 'kommander-nonce': 'a1'.repeat(16) };
 const framesPath = '/kommander.v1.Raft/Stream';

@@ -102,11 +102,6 @@ export class PeerLane {
     return this.#current?.accepted !== undefined;
   }
 
-  /** Chosen by the peer; undefined while the lane is not ready. */
-  get protocolVersion(): number | undefined {
-    return this.#current?.accepted?.protocolVersion;
-  }
-
   /**
    * Connects without waiting for the next attempt. Does nothing if there is a connection or an
    * attempt.

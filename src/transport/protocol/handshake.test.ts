@@ -12,12 +12,11 @@ const caller = { ...called, nodeId: 'b' };
 test('two nodes use the newest common version, and refuse each other if there is none', () => {
   /** Versions of the caller, newest version of the called node, what they speak. */
   const cases = [
-    [1, 1, 1, 1],
-    [1, 2, 1, 1],
-    [1, 1, 2, 1],
     [1, 2, 2, 2],
     [2, 9, 2, 2],
-    [2, 2, 1, undefined],
+    [2, 2, 3, 2],
+    [2, 9, 3, 3],
+    [1, 1, 2, undefined],
     [3, 9, 2, undefined],
     [0, 0, 2, undefined],
   ] as const;
@@ -32,5 +31,13 @@ test('two nodes use the newest common version, and refuse each other if there is
 test('a handshake has all versions that this release supports', () => {
   const { versionMin, versionMax } = handshakeWith('a', Lane.bulk, caller);
   assert.deepEqual([versionMin, versionMax], [protocolVersionMin, protocolVersionMax]);
-  assert.deepEqual([protocolVersionMin, protocolVersionMax], [1, 2]);
+  assert.deepEqual([protocolVersionMin, protocolVersionMax], [2, 2]);
+});
+
+test('a caller that is held to protocol 1 is told which option to remove', () => {
+  const handshake = { ...handshakeWith('a', Lane.control, caller), versionMin: 1, versionMax: 1 };
+  assert.match(
+    handshakeProblem(called, handshake, 2)?.message ?? '',
+    /without.*protocolVersionMax/,
+  );
 });

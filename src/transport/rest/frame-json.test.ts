@@ -9,7 +9,6 @@ import fc from 'fast-check';
 import '../../../test/support/property-seed.ts';
 import { testSeed } from '../../../test/support/test-size.ts';
 import { isKommanderError } from '../../base/errors.ts';
-import { protocolVersionMax } from '../../base/release.ts';
 import {
   decodePayload,
   encodePayload,
@@ -274,7 +273,7 @@ function receivedOverGrpc(item: FrameItem): readonly Entry[] {
     frameBytesTarget: frameBytesMax,
     headroomBytes: 0,
   });
-  const [encoded] = encoder.encode({ timestamp, items: [item] }, protocolVersionMax).frames;
+  const [encoded] = encoder.encode({ timestamp, items: [item] }).frames;
   const bytes = new Uint8Array(Buffer.concat(encoded?.chunks ?? []));
   return entriesOf(new FrameDecoder().decode(bytes).frame.items);
 }

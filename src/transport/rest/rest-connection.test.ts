@@ -55,7 +55,7 @@ async function openServer(t: TestContext, settings: Settings, take: (posted: Pos
   });
   server.on('stream', (stream, headers) => {
     stream.on('error', () => {});
-    const accepted = { clusterId: 'contract', nodeId: 'b', incarnation: 1, protocolVersion: 1 };
+    const accepted = { clusterId: 'contract', nodeId: 'b', incarnation: 1, protocolVersion: 2 };
     const isGreeting = headers[':path'] === handshakeRoute;
     const sequence = Number(headers['kommander-sequence']);
     readWholeBody(

@@ -2,6 +2,7 @@
 // peer. A lane is a traffic class (control, bulk or snapshot) with its own connection.
 
 import { randomInt } from 'node:crypto';
+import { invalidOption } from '../../base/errors.ts';
 import {
   aFunction,
   type OptionTable,
@@ -62,8 +63,8 @@ export interface NetworkTransportOptions {
   /** Connections that others may have open to this node. Range: 1 to 65,536. Default: 1,024. */
   readonly inboundSessionsMax?: number;
   /**
-   * Newest [protocol](docs/internals/wire-format.md#versions) that this node uses; a lower one
-   * keeps a downgrade possible during an upgrade. Range: 1 to 2. Default: 2.
+   * Newest [protocol](docs/internals/wire-format.md#versions) that this node uses. This release
+   * has only one. Range: 2 to 2. Default: 2.
    */
   readonly protocolVersionMax?: number;
   /**
@@ -124,6 +125,11 @@ export const transportOptionTable: OptionTable<PublicSettings> = {
 /** @throws INVALID_OPTION */
 export function checkedOptions(given: NetworkTransportOptions & UnaskedPort): NetworkSettings {
   const { _isUnasked, ...options } = ownOptions(given, Object.keys(transportOptionTable));
+  if (options.protocolVersionMax === 1)
+    throw invalidOption(
+      'protocolVersionMax',
+      'is 1, but this release lacks protocol 1: remove the option, on every node',
+    );
   const settings = settingsOf(transportOptionTable, options, { owner: 'a transport' });
   return {
     ...settings,

@@ -4,7 +4,6 @@ import assert from 'node:assert/strict';
 import { createHmac } from 'node:crypto';
 import { test } from 'node:test';
 import { isKommanderError } from '../../base/errors.ts';
-import { protocolVersionMax } from '../../base/release.ts';
 import { sampleItems } from '../../testing/contracts/transport/sample-frames.ts';
 import { FrameDecoder } from '../frames/frame-decoder.ts';
 import { type EncodedFrame, FrameEncoder } from '../frames/frame-encoder.ts';
@@ -83,7 +82,7 @@ test('a decoder that does not know signatures skips them', () => {
   });
   const signer = new FrameSigner(key);
   const checker = new FrameChecker(key);
-  const { frames } = encoder.encode({ timestamp: 7, items: sampleItems }, protocolVersionMax);
+  const { frames } = encoder.encode({ timestamp: 7, items: sampleItems });
   for (const frame of frames) {
     const signed = signer.sign(frame);
     sealPrefix(signed);

@@ -25,8 +25,6 @@ interface WaitingFrame {
 export interface SendQueueOptions {
   readonly target: LaneTarget;
   readonly stream: Writable;
-  /** Chosen by the peer. */
-  readonly protocolVersion: number;
   /** Signs frames; undefined without a shared secret. */
   readonly key: Uint8Array | undefined;
 }
@@ -36,7 +34,6 @@ export class SendQueue implements FrameSender {
   readonly #node: NetworkNode;
   readonly #target: LaneTarget;
   readonly #stream: Writable;
-  readonly #protocolVersion: number;
   readonly #signer: FrameSigner | undefined;
   #frames: WaitingFrame[] = [];
   /** Index of the next frame to write. */
@@ -46,11 +43,10 @@ export class SendQueue implements FrameSender {
   /** `end` was called. */
   #isEnding = false;
 
-  constructor(node: NetworkNode, { target, stream, protocolVersion, key }: SendQueueOptions) {
+  constructor(node: NetworkNode, { target, stream, key }: SendQueueOptions) {
     this.#node = node;
     this.#target = target;
     this.#stream = stream;
-    this.#protocolVersion = protocolVersion;
     this.#signer = key && new FrameSigner(key);
     stream.on('drain', () => this.#flush());
   }
@@ -66,7 +62,7 @@ export class SendQueue implements FrameSender {
       counters.framesDropped += 1;
       return false;
     }
-    const { frames, oversizedCount } = encoder.encode(frame, this.#protocolVersion);
+    const { frames, oversizedCount } = encoder.encode(frame);
     let droppedCount = oversizedCount;
     for (let at = 0; at < frames.length; at++) {
       const encoded = frames[at] as EncodedFrame;

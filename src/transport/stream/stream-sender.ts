@@ -90,9 +90,9 @@ export class StreamSender {
     } else if (event.case === 'accepted') {
       if (this.#queue !== undefined) throw malformed('a handshake was accepted twice');
       client.checkAccepted(event, event.value.proof);
-      const { protocolVersion, incarnation } = event.value;
+      const { incarnation } = event.value;
       const [target, key] = [this.#target, client.frameKey()];
-      this.#queue = new SendQueue(this.#node, { target, stream, protocolVersion, key });
+      this.#queue = new SendQueue(this.#node, { target, stream, key });
       carrier.onAccepted?.();
       this.#events.onAccepted({ ...event.value, incarnation: Number(incarnation) }, this.#queue);
     } else if (event.case === 'refused')

@@ -6,7 +6,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../../src/base/assert.ts';
-import { protocolVersionMax } from '../../../src/base/release.ts';
 import type { KommanderNode } from '../../../src/index.ts';
 import type { FrameItem } from '../../../src/ports/transport.ts';
 import { FrameEncoder } from '../../../src/transport/frames/frame-encoder.ts';
@@ -52,7 +51,7 @@ async function costOf(
   cluster.network.dropWhen(({ from, to, frame }) => {
     const items = frame.items.filter(counts);
     if (items.length === 0) return false;
-    const { frames } = encoder.encode({ ...frame, items }, protocolVersionMax);
+    const { frames } = encoder.encode({ ...frame, items });
     const bytes = frames.reduce((sum, each) => sum + each.byteLength, 0);
     totalBytes += bytes;
     for (const nodeId of [from, to]) {

@@ -270,7 +270,7 @@ function transportOf(network: Network, nodeId: NodeId, clock: ProcessClock): Tra
       const connection = port.peers.get(peerId)?.connection;
       if (connection === undefined || connection.bytesOnTheWay > outboxBytesMax) return false;
       if (!passesLaneFault(network, connection, lane, frame)) return true;
-      const { frames, oversizedCount } = port.encoder.encode(frame, protocolVersionMax);
+      const { frames, oversizedCount } = port.encoder.encode(frame);
       for (const encoded of frames) dispatch(network, connection, lane, encoded);
       return oversizedCount === 0;
     },

@@ -172,7 +172,7 @@ export type FrameItem = Message<"kommander.v1.FrameItem"> & {
     case: "snapshotPieceRequest";
   } | {
     /**
-     * Since protocol 2: heartbeats, or answers to them, of up to 1,024 partitions. The item itself has no partition_id.
+     * Heartbeats, or answers to them, of up to 1,024 partitions. The item itself has no partition_id.
      *
      * @generated from field: kommander.v1.HeartbeatRun heartbeats = 19;
      */
@@ -1525,7 +1525,7 @@ export const Raft: GenService<{
    *   kommander-incarnation    decimal; grows with every start of the sender
    *   kommander-start-id       random for every start, 1 to 64 characters of A-Z a-z 0-9
    *   kommander-peer-id        the node that the sender wants to reach
-   *   kommander-lane           control | bulk | snapshot (since protocol 2)
+   *   kommander-lane           control | bulk | snapshot
    *   kommander-protocol-min   oldest and newest protocol version that
    *   kommander-protocol-max   the sender supports, decimal
    *   kommander-nonce          with a shared secret: 32 random hexadecimal digits
