@@ -8,8 +8,8 @@ export interface Caller {
   readonly nodeId: NodeId;
   readonly startId: string;
   /**
-   * Its own directory, followed by some of its cluster once that has formed. Releases up to 0.9.0
-   * name none.
+   * Its own directory, followed by some of its cluster once that has formed. Absent if its
+   * transport does not ask `namedTo`.
    */
   readonly directories?: readonly string[] | undefined;
 }

@@ -159,20 +159,15 @@ export interface GenesisItem {
   readonly acceptances: readonly GenesisAcceptance[];
   /** The sender's endpoint, when it differs from the member list. */
   readonly endpoint: Endpoint | undefined;
-  /** What members announced, as far as the sender knows. Older versions do not send it. */
+  /** What members announced, as far as the sender knows. */
   readonly addresses: readonly MemberAddress[] | undefined;
-  /** The last starts of at least the sender and the receiver. Older versions do not send them. */
+  /** The last starts of at least the sender and the receiver. */
   readonly starts: readonly MemberStart[] | undefined;
-  /**
-   * The newest committed membership that the sender knows, encoded. Older versions do not send it.
-   */
+  /** The newest committed membership that the sender knows, encoded. */
   readonly roster?: Uint8Array | undefined;
   /** Asks for gossip in return: the sender does not know whether the receiver is up to date. */
   readonly wantsAnswer?: boolean | undefined;
-  /**
-   * The version of the sender's partition map. Releases that omit it do not accept `CallItem`
-   * either.
-   */
+  /** The version of the sender's partition map. */
   readonly mapVersion?: number | undefined;
   /**
    * The feature level of the sender's release, and the level that the sender knows all members to
@@ -189,7 +184,7 @@ export interface GenesisItem {
   readonly hasLedger?: boolean | undefined;
   /** The sender knows that the cluster has used typed services. */
   readonly hasServices?: boolean | undefined;
-  /** The sender's option of this name. Releases before 0.9.0 do not send it. */
+  /** The sender's option of this name. */
   readonly electionPriority?: number | undefined;
 }
 

@@ -182,7 +182,7 @@ export interface RequestVote extends Envelope {
   readonly lastLogTerm: Term;
   /** The leader asked for this campaign (thesis 3.10), so voters need not remain loyal to it. */
   readonly leadershipTransfer: boolean;
-  /** The candidate's commit index, and that entry's term. Releases before 0.10.0 send neither. */
+  /** The candidate's commit index, and that entry's term. */
   readonly commitIndex?: LogIndex | undefined;
   readonly commitTerm?: Term | undefined;
 }

@@ -104,11 +104,11 @@ async function longLink(t: TestContext, takesBatches: boolean, options?: Network
   return { time, arrivals, sizes, send, pass };
 }
 
-for (const [peer, takesBatches, waitMsMax] of [
-  ['this release', true, 10],
-  ['0.8.0', false, 20],
+for (const [how, takesBatches, waitMsMax] of [
+  ['with batches', true, 10],
+  ['without batches', false, 20],
 ] as const) {
-  test(`300 frames for each round trip wait for a small part of it, with a peer of ${peer} (slow)`, async (t) => {
+  test(`300 frames for each round trip wait for a small part of it, ${how} (slow)`, async (t) => {
     const { time, arrivals, send, pass } = await longLink(t, takesBatches);
     const routes = [proposeResponse, appendEntries, propose];
     const sentAtMs: number[] = [];
@@ -156,7 +156,7 @@ test('a short queue drops nothing while the window has room', async (t) => {
   assert.equal(arrivals.length, 32);
 });
 
-test('for 0.8.0, no item passes one of its kind, a call or a hand-over, and no entry its index', () => {
+test('without batches, no item passes one of its kind, a call or a hand-over, and no entry its index', () => {
   const random = seededRandom(1);
   const routes = [proposeResponse, appendEntries, propose, call, timeoutNow];
   const sent = Array.from({ length: 200 }, () => ({
@@ -178,7 +178,7 @@ test('for 0.8.0, no item passes one of its kind, a call or a hand-over, and no e
   assert.deepEqual(new Set(passes), new Set(allowed));
 });
 
-test('items of every kind survive joining, and for 0.8.0 get the latest timestamp', () => {
+test('items of every kind survive joining, and without batches get the latest timestamp', () => {
   for (const item of sampleItems) {
     const route = routeOf(item);
     const frames = [1, 2].map((timestamp) => ({ timestamp, items: [item] }));

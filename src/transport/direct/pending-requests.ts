@@ -109,7 +109,7 @@ export function transportClosedError(endpoint: Endpoint): KommanderError {
   return noAnswerError(endpoint, 'the transport of this node is closed');
 }
 
-/** The error for a node whose release is too old to support direct requests. */
+/** The error for a node that takes no direct requests. */
 export function earlierVersionError(who: string, otherCause = ''): KommanderError {
   const message = `${who} runs an earlier version, which no node can join: upgrade it${otherCause}`;
   return new KommanderError(message, {

@@ -154,7 +154,7 @@ async function introduce(
   const reply = await post(session, headers);
   const who = `the node at ${endpoint}`;
   if (reply.headers[nodeIdHeader] === undefined)
-    throw isOfEarlierVersion(reply)
+    throw isTakenForClientCall(reply)
       ? earlierVersionError(
           who,
           '. Or a proxy reaches it with HTTP/1.1: let the proxy pass TCP or HTTP/2 (HAProxy: `proto h2`)',
@@ -172,10 +172,10 @@ async function introduce(
 }
 
 /**
- * A node of an earlier release treats the request as a client's call, and answers that the path is
- * unknown or the signature is missing.
+ * Behind a proxy that speaks HTTP/1.1, a node treats the request as a client's call, and answers
+ * that the path is unknown or the signature is missing. So does one without direct requests.
  */
-function isOfEarlierVersion({ body }: Reply): boolean {
+function isTakenForClientCall({ body }: Reply): boolean {
   try {
     const { code } = decodeFailure(body);
     return code === 'ROUTE_NOT_FOUND' || code === 'NOT_AUTHENTICATED';

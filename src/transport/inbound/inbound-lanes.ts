@@ -9,10 +9,9 @@ import type { Clock, Timer } from '../../ports/clock.ts';
 import type { DirectoryChecks } from '../../ports/directories.ts';
 import { Lane, type NodeId } from '../../ports/transport.ts';
 import { setDeadline } from '../protocol/deadline.ts';
-import { copiedNodeError, type Handshake } from '../protocol/handshake.ts';
+import { copiedNodeError, type Handshake, occupiedIdError } from '../protocol/handshake.ts';
 import type { Secret } from '../security/secret-ring.ts';
 import type { Link } from '../shared/link.ts';
-import { Quarantine } from './quarantine.ts';
 
 /** Milliseconds that a replaced lane has to deliver what is in flight. */
 const finishMsMax = 2_000;
@@ -38,7 +37,6 @@ export interface InboundLane {
 
 /** The inbound lanes of one node. */
 export class InboundLanes {
-  readonly quarantine: Quarantine<InboundLane>;
   readonly #clock: Clock;
   readonly #checks: DirectoryChecks | undefined;
   readonly #lanes: Map<string, InboundLane> = new Map();
@@ -53,7 +51,6 @@ export class InboundLanes {
   constructor(clock: Clock, checks?: DirectoryChecks) {
     this.#clock = clock;
     this.#checks = checks;
-    this.quarantine = new Quarantine(clock);
   }
 
   /**
@@ -66,8 +63,11 @@ export class InboundLanes {
     if (rival === undefined) return decide(undefined);
     this.#challenge(rival, (isAlive) => {
       if (isAlive && !this.#checks?.displaces(handshake, rival.handshake)) {
-        const mayBeTwin = this.#checks && this.quarantine.directoriesOf(handshake) === undefined;
-        return decide(mayBeTwin ? undefined : copiedNodeError(handshake, rival.handshake));
+        // NODE_COPIED stops the caller. One that names no directory may be a healthy node of
+        // another cluster with the same id, so it is only kept out.
+        const mayBeTwin = this.#checks !== undefined && handshake.directories === undefined;
+        if (mayBeTwin) return decide(occupiedIdError(handshake.nodeId));
+        return decide(copiedNodeError(handshake, rival.handshake));
       }
       const { nodeId, startId } = rival.handshake;
       this.endWhere(
@@ -79,7 +79,7 @@ export class InboundLanes {
   }
 
   get count(): number {
-    return this.#lanes.size + this.#replacedLanes.size + this.quarantine.lanes.length;
+    return this.#lanes.size + this.#replacedLanes.size;
   }
 
   /** Whether a peer has opened the two lanes that replication needs. */
@@ -88,7 +88,6 @@ export class InboundLanes {
   }
 
   add(lane: InboundLane): void {
-    if (this.#conflictingLane(lane.handshake) !== undefined) return this.quarantine.add(lane);
     const key = keyOf(lane.handshake);
     this.#replacedLanes.get(key)?.lane.end();
     assert(!this.#replacedLanes.has(key), 'a closed lane is no longer listed');
@@ -104,7 +103,6 @@ export class InboundLanes {
    * one becomes current again: the peer may never have learned that the new one was accepted.
    */
   remove(lane: InboundLane): void {
-    this.quarantine.remove(lane);
     const key = keyOf(lane.handshake);
     const former = this.#replacedLanes.get(key);
     const isPresent = this.#lanes.get(key) === lane;
@@ -120,7 +118,7 @@ export class InboundLanes {
   /** Closes all lanes for which `isUnwanted` returns true. */
   endWhere(isUnwanted: (lane: InboundLane) => boolean): void {
     const former = [...this.#replacedLanes.values()].map(({ lane }) => lane);
-    const lanes = [...this.#lanes.values(), ...former, ...this.quarantine.lanes];
+    const lanes = [...this.#lanes.values(), ...former];
     for (const lane of lanes) if (isUnwanted(lane)) lane.end();
   }
 

@@ -82,7 +82,7 @@ export class PeerGate {
       (socket && security.tls?.peerProblem(socket, handshake.nodeId)) ??
       handshakeProblem(
         context.identity,
-        { ...handshake, directories: this.lanes.quarantine.directoriesOf(handshake) },
+        handshake,
         settings.protocolVersionMax,
         context._directories,
       );
@@ -137,7 +137,7 @@ export class PeerGate {
 
   /** Passes a peer's frame on to the node. */
   deliver(handshake: Handshake, decoded: DecodedFrame, byteLength: number): void {
-    if (this.#isClosed || this.lanes.quarantine.tryTake(handshake, decoded.frame)) return;
+    if (this.#isClosed) return;
     const { nodeId: peer, lane } = handshake;
     const { context, counters, refusals } = this.node;
     const { frame, skippedCount, firstProblem } = decoded;

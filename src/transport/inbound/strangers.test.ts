@@ -30,7 +30,7 @@ for (const makeTransport of [socketTransport, grpcTransport, restTransport])
         _directories: {
           namedTo: () => directories,
           isOfOtherCluster: (caller) => caller.directories?.[0] === 'twin',
-          displaces: (caller) => caller.directories !== undefined,
+          displaces: (caller) => caller.directories?.[0] === ours[0],
         },
         receive: (_from, _lane, _frame, sender) => heard.resolve(sender),
         reachable: (_peer, isUp) => isUp && reached.resolve(),
@@ -49,27 +49,9 @@ for (const makeTransport of [socketTransport, grpcTransport, restTransport])
     const stranger = await call();
     const member = await call(ours);
     assert.deepEqual([stranger.code, member.code], [undefined, undefined]);
-    assert.equal((await stranger.refused).code, 'NODE_COPIED');
-    // An earlier release shows its directories only in its gossip, which the node must not get.
-    for (const [nonce, complete, code] of [
-      ['twin', true, 'WRONG_CLUSTER'],
-      ['twin', false, 'NODE_COPIED'],
-      ['copy', true, 'NODE_COPIED'],
-    ] as const) {
-      const earlier = await call();
-      const acceptances = [{ nodeId: 'b', nonce, replicaId: 2 }];
-      const gossip = {
-        kind: 'genesis',
-        endpoint: undefined,
-        addresses: undefined,
-        starts: undefined,
-        recordHash: 'same',
-        complete,
-        acceptances,
-      } as const;
-      earlier.transport.send('a', 'control', { timestamp: 1, items: [gossip] });
-      assert.equal((await earlier.refused).code, code);
-    }
+    // Without directories, nothing tells a copy from a healthy node that must not stop.
+    assert.equal((await stranger.refused).code, 'WRONG_NODE');
+    assert.equal((await call(['copy'])).code, 'NODE_COPIED');
     const item = { kind: 'call', requestId: 1, topic: 'any', bytes: new Uint8Array() } as const;
     member.transport.send('a', 'control', { timestamp: 1, items: [item] });
     assert.deepEqual((await a.heard)?.directories, ours);

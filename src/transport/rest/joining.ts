@@ -1,6 +1,6 @@
 // Joins the requests that wait for a REST connection into fewer, because only 32 may be unanswered.
-// A batch keeps every frame and their order. Nodes up to 0.8.0 take no batches: for them, the items
-// of one kind become one frame.
+// A batch keeps every frame and their order. Where a proxy refuses batches, the items of one kind
+// become one frame.
 
 import { must } from '../../base/assert.ts';
 import { batchRoute, itemRoutes } from './frame-json.ts';

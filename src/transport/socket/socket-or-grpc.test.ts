@@ -114,7 +114,7 @@ for (const [kind, make] of Object.entries({ gRPC: grpcTransport, REST: restTrans
     assert.equal(authenticate.mock.callCount(), 0);
     await reconnect(a, proxy);
     assert.deepEqual(proxy.counts, { socket: 2, http2: 4 });
-    const reason = 'the peer runs an earlier release, or was told to use gRPC or REST';
+    const reason = 'the peer was told to use gRPC or REST';
     const { endpoint } = proxy;
     assert.deepEqual(changesOf(a), [{ peer: 'b', endpoint, transport: 'grpc', reason }]);
   });

@@ -77,7 +77,7 @@ function connect(lane: ChoosingLane, events: ConnectionEvents): Connection {
       onAccepted(answer, sender) {
         const reason = isOffered
           ? `something between the nodes does not pass a plain socket: ${choice.declinedFor}`
-          : 'the peer runs an earlier release, or was told to use gRPC or REST';
+          : 'the peer was told to use gRPC or REST';
         logTransportChange(lane, 'grpc', reason);
         events.onAccepted(answer, sender);
       },

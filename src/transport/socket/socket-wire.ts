@@ -3,9 +3,7 @@
 // (stream/grpc-framing.ts).
 //
 // The request is a CONNECT of HTTP/1.1, because programs that know no plain sockets refuse that
-// quietly. Earlier releases close the connection without a word in their logs, and HTTP proxies
-// refuse it without passing it on. Any other request would reach an earlier release as a call that
-// fails to authenticate.
+// quietly: HTTP proxies do so without passing it on.
 
 import type { IncomingHttpHeaders } from 'node:http';
 

@@ -16,9 +16,9 @@ import { areFaultsSuppressed, failRun, type Host, type World } from '../world.ts
 export function startTwin(world: World): void {
   const random = randomStreamOf(world.settings.seed, 'twin');
   const network = world.network.addTwin(() => !areFaultsSuppressed(world) && random.below(3) === 0);
-  const isEarlier = random.below(2) === 0;
+  const hidesDirectories = random.below(2) === 0;
   for (const host of world.hosts.values())
-    runNode(world, network, host, isEarlier).catch(failRun(world));
+    runNode(world, network, host, hidesDirectories).catch(failRun(world));
 }
 
 /** Writes and hands over until the faults end, so that the twin has long logs and late terms. */
@@ -26,7 +26,7 @@ async function runNode(
   world: World,
   network: SimulatedNetwork,
   { nodeId, endpoint }: Host,
-  isEarlier: boolean,
+  hidesDirectories: boolean,
 ): Promise<void> {
   const { time, members, settings } = world;
   const random = randomStreamOf(settings.seed, `twin ${nodeId}`);
@@ -43,7 +43,7 @@ async function runNode(
     discovery: staticDiscovery(members),
     partitions: settings.partitions,
     wal: memoryWal(),
-    transport: isEarlier ? withoutDirectories(transport) : transport,
+    transport: hidesDirectories ? withoutDirectories(transport) : transport,
     clock,
     seed: random.below(0x7fff_ffff),
   });
@@ -62,7 +62,7 @@ async function runNode(
   }
 }
 
-/** Shakes hands as releases up to 0.9.0 do, which neither name nor check data directories. */
+/** Shakes hands as a user's own transport does, which neither names nor checks directories. */
 export function withoutDirectories(transport: Transport): Transport {
   return {
     ...transport,

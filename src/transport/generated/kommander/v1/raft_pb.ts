@@ -353,7 +353,7 @@ export type RequestVote = Message<"kommander.v1.RequestVote"> & {
   leadershipTransfer: boolean;
 
   /**
-   * Releases before 0.10.0 send neither.
+   * The candidate's commit index, and that entry's term.
    *
    * @generated from field: optional uint64 commit_index = 8;
    */
@@ -1070,7 +1070,7 @@ export type Genesis = Message<"kommander.v1.Genesis"> & {
   starts: MemberStart[];
 
   /**
-   * The newest committed roster that the sender knows. Older versions do not send it.
+   * The newest committed roster that the sender knows.
    *
    * @generated from field: bytes roster = 7;
    */
@@ -1084,14 +1084,14 @@ export type Genesis = Message<"kommander.v1.Genesis"> & {
   wantsAnswer: boolean;
 
   /**
-   * The version of the sender's partition map. Older versions do not send it.
+   * The version of the sender's partition map.
    *
    * @generated from field: optional uint64 map_version = 9;
    */
   mapVersion?: bigint | undefined;
 
   /**
-   * Which features the release of the sender has. 1: sessions and tickets. 2: reports. Older versions do not send it.
+   * Which features the release of the sender has. 1: sessions and tickets. 2: reports.
    *
    * @generated from field: optional uint64 level = 10;
    */
@@ -1126,7 +1126,7 @@ export type Genesis = Message<"kommander.v1.Genesis"> & {
   hasServices?: boolean | undefined;
 
   /**
-   * The sender's option electionPriority. Older versions do not send it.
+   * The sender's option electionPriority.
    *
    * @generated from field: optional uint64 election_priority = 15;
    */
