@@ -41,13 +41,12 @@ test('the errors of a user have whatever details their maker gives them', () => 
   assert.ok(error instanceof KommanderError);
 });
 
-test('a blocked switch is known by its reason, or by the message of release 0.3.0', () => {
+test('a blocked switch is known by its reason', () => {
   const call = { command: 'refund', partitionId: 1, version: 1 };
   const isBlocked = (message: string, more = {}): boolean =>
     isBlockedSwitch(
       new KommanderError(message, { code: 'MACHINE_VERSION', details: { ...call, ...more } }),
     );
   assert.equal(isBlocked('in other words', { reason: 'down' }), true);
-  assert.equal(isBlocked('nothing was changed. It cannot switch yet: "b" is down'), true);
   assert.equal(isBlocked('nothing was changed. The switch is under way'), false);
 });

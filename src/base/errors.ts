@@ -155,7 +155,5 @@ export function invalidArgument(name: string, message: string, cause?: unknown):
  * until the deployment proceeds.
  */
 export function isBlockedSwitch(error: unknown): boolean {
-  if (!isKommanderError(error, 'MACHINE_VERSION')) return false;
-  // A node of release 0.3.0 says so only in the message. Later nodes always give the `reason`.
-  return error.details.reason !== undefined || error.message.includes('It cannot switch yet');
+  return isKommanderError(error, 'MACHINE_VERSION') && error.details.reason !== undefined;
 }

@@ -296,7 +296,7 @@ export type WatchEvent =
   /** `ready`: every later write will be reported. `progress`: only the revision is new. */
   | { readonly type: 'ready' | 'progress'; readonly revision: string };
 
-/** The fields of `GET /v1/status` that every release has. */
+/** The main fields of `GET /v1/status`. */
 export interface ServerStatus {
   readonly node: string;
   readonly clusterId: string;

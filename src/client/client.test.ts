@@ -24,7 +24,6 @@ const written: Step = () => Response.json({ partition: 1, index: 2, term: 1, tim
 const refused = broken('ECONNREFUSED');
 const lost = broken('UND_ERR_SOCKET');
 const noLeader = failing('NO_LEADER');
-const earlier = failing('INVALID_ARGUMENT', { argument: 'idempotency-age-ms' });
 const proxy =
   (status: number): Step =>
   () =>
@@ -135,45 +134,42 @@ test('a signal ends a write before, during and between its attempts', async (t) 
   }
 });
 
-test('during an upgrade a write goes without a key, but never before or after another attempt that may count', async (t) => {
+test('without a free session a write goes without a key, but never before or after another attempt that may count', async (t) => {
   const finish = virtualTime(t);
-  for (const old of [earlier, failing('UPGRADE_NEEDED')]) {
-    for (const [steps, options, outcome, kinds] of [
-      [[refused, old, noLeader, old, written], {}, 'written', 'key key plain key plain'],
-      [[old, lost, written], {}, 'OUTCOME_UNKNOWN', 'key plain'],
-      [[lost, old], {}, 'OUTCOME_UNKNOWN', 'key key key key key key'],
-      [[old], { idempotencyKey: 'mine' }, 'UPGRADE_NEEDED', 'key key key'],
-    ] as const) {
-      const { client, sent } = scripted(steps);
-      const call = client.put('k', '', { ifIndex: 4, ...options });
-      assert.equal(
-        await finish(call).then(
-          () => 'written',
-          (error: unknown) => (error as { code: string }).code,
-        ),
-        outcome,
-      );
-      assert.equal(
-        sent.map(({ headers }) => (headers['idempotency-key'] ? 'key' : 'plain')).join(' '),
-        kinds,
-      );
-      assert.ok(sent.every(({ query }) => query['if-index'] === '4'));
-    }
+  const full = failing('TOO_MANY_SESSIONS');
+  for (const [steps, options, outcome, kinds] of [
+    [[refused, full, noLeader, full, written], {}, 'written', 'key key plain key plain'],
+    [[full, lost, written], {}, 'OUTCOME_UNKNOWN', 'key plain'],
+    [[lost, full], {}, 'OUTCOME_UNKNOWN', 'key( key)+'],
+    [[full], { idempotencyKey: 'mine' }, 'TOO_MANY_SESSIONS', 'key( key)+'],
+  ] as const) {
+    const { client, sent } = scripted(steps);
+    const call = client.put('k', '', { ifIndex: 4, ...options });
+    assert.equal(
+      await finish(call).then(
+        () => 'written',
+        (error: unknown) => (error as { code: string }).code,
+      ),
+      outcome,
+    );
+    assert.match(
+      sent.map(({ headers }) => (headers['idempotency-key'] ? 'key' : 'plain')).join(' '),
+      new RegExp(`^${kinds}$`),
+    );
+    assert.ok(sent.every(({ query }) => query['if-index'] === '4'));
   }
 });
 
-test('an earlier release is never asked for a weaker read than the caller has named', async () => {
-  const { client, sent } = scripted([
-    (request) => {
-      if (request.query.consistency)
-        return failing('INVALID_ARGUMENT', { argument: 'consistency' })(request);
-      return request.query.limit ? Response.json({ keys: [] }) : failing('KEY_NOT_FOUND')(request);
-    },
-  ]);
-  assert.equal(await client.get('k', { consistency: 'lease' }), undefined);
-  assert.deepEqual(sent.at(-1)?.query, {});
-  assert.equal((await client.list().next()).done, true);
-  await assert.rejects(client.list({ consistency: 'lease' }).next(), { code: 'UPGRADE_NEEDED' });
+test('a server that cannot keep an idempotency key gets no write without one', async (t) => {
+  const finish = virtualTime(t);
+  for (const [code, details] of [
+    ['INVALID_ARGUMENT', { argument: 'idempotency-age-ms' }],
+    ['UPGRADE_NEEDED', {}],
+  ] as const) {
+    const { client, sent } = scripted([failing(code, details)]);
+    await assert.rejects(finish(client.put('k', '')), { code, mayHaveCommitted: false });
+    assert.ok(sent.every(({ headers }) => headers['idempotency-key']));
+  }
 });
 
 test('a listing asks for each page when it is needed', async () => {

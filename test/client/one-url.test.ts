@@ -27,7 +27,7 @@ async function fillPool(url: string): Promise<void> {
   await Promise.all(Array.from({ length: 20 }, async () => (await fetch(`${url}/healthz`)).text()));
 }
 
-/** Refuses all, and keeps its connections open, as a node of an earlier release does. */
+/** Refuses all, and keeps its connections open, as a proxy may. */
 async function refusingServer(t: TestContext, code: 'NO_LEADER' | 'OUTCOME_UNKNOWN') {
   const methods: unknown[] = [];
   const server = createServer((request, response) => {

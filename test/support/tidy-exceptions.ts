@@ -17,8 +17,6 @@ export const weakTableExceptions: Readonly<Record<string, string>> = {
 
 /** Files that may look into the text of a message, mostly because others have written it. */
 export const messageTextExceptions: Readonly<Record<string, string>> = {
-  'src/base/errors.ts':
-    'recognises a blocked switch at a node of release 0.3.0; later nodes send details.reason',
   'src/cli/terminal/failure.ts': 'rewords messages of Commander, and shows a cause only once',
   'src/client/protocol/key-lines.ts': 'shortens a message of the JSON parser',
   'src/dashboard/words.ts': 'shortens a summary for a heading, and decides nothing',

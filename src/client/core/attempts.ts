@@ -6,9 +6,9 @@
 // operation, or has a result that is too large for the batch's response.
 //
 // A write normally carries an idempotency key, for which its partition keeps a session, so that a
-// retry takes no second effect. A server of an earlier release may not support the key, and a
-// partition may have no room for another session. The write is then sent without the key, to
-// `plainPath`, provided that no other attempt of the call is running or may have written.
+// retry takes no second effect. A partition may have no room for another session. The write is then
+// sent without the key, to `plainPath`, provided that no other attempt of the call is running or
+// may have written.
 
 import { isKommanderError, KommanderError, UntypedKommanderError } from '../../base/errors.ts';
 import type { ClientOptions } from '../api.ts';
@@ -59,9 +59,8 @@ export interface Request<Result> {
   readonly headers?: () => Readonly<Record<string, string>>;
   readonly body?: string | Uint8Array<ArrayBuffer> | undefined;
   /**
-   * The fallback path, sent without `headers` and so without an idempotency key. It is used if an
-   * earlier release refuses `path`, or a partition has no session left. Such a write is not safe to
-   * repeat.
+   * The fallback path, sent without `headers` and so without an idempotency key. It is used if a
+   * partition has no session left. Such a write is not safe to repeat.
    */
   readonly plainPath?: (() => string) | undefined;
   /** It asks for server-sent events. */
@@ -70,8 +69,6 @@ export interface Request<Result> {
   readonly isWrite?: boolean;
   /** Milliseconds for which the server may hold the request, without being treated as silent. */
   readonly waitMs?: number;
-  /** Whether an error says that the server's release lacks this request. */
-  readonly isUnknown?: ((error: KommanderError) => boolean) | undefined;
   /** The leader of this key is asked first. */
   readonly key?: string | undefined;
   /** Instead of `key`, for a call of a service: the node that is asked first. */
@@ -198,24 +195,17 @@ async function attemptUnbatched<Result>(
 ): Promise<Result | KommanderError> {
   const { request } = call;
   const { server } = attempt;
-  let outcome: Result | KommanderError | undefined =
-    failure && isOfEarlierRelease(failure) ? upgradeNeededError(server.url, failure) : failure;
+  let outcome: Result | KommanderError | undefined = failure;
   if (request.path === undefined)
     return outcome === undefined || isUnknownOperation(outcome)
-      ? upgradeNeededError(server.url)
+      ? noGroupsError(server.url)
       : outcome;
   if (isUnknownOperation(outcome)) outcome = undefined;
   const path = request.path(retryAgeMs(call, attempt));
   outcome ??= await sendOwnRequest(call, attempt, path, request.headers?.());
-  // An earlier release rejects the short time limit (`isBrief`), so resend the query without it.
-  if (isKommanderError(outcome, 'INVALID_ARGUMENT') && outcome.details.argument === 'isBrief') {
-    attempt.isBrief = false;
-    outcome = await sendOwnRequest(call, attempt, path, request.headers?.());
-  }
   const isOnlyAttempt = call.open.length === 1;
-  if (!request.plainPath || !needsPlainPath(outcome) || (call.isWrite && !isOnlyAttempt))
-    return outcome;
-  attempt.isUnsafe = call.isWrite;
+  if (!request.plainPath || !needsPlainPath(outcome) || !isOnlyAttempt) return outcome;
+  attempt.isUnsafe = true;
   return await sendOwnRequest(call, attempt, request.plainPath());
 }
 
@@ -243,8 +233,7 @@ function limitMsOf<Result>({ caller, restMs }: Attempts<Result>): number {
 }
 
 function needsPlainPath(outcome: unknown): boolean {
-  if (!isKommanderError(outcome) || outcome.mayHaveCommitted) return false;
-  return outcome.code === 'UPGRADE_NEEDED' || outcome.code === 'TOO_MANY_SESSIONS';
+  return isKommanderError(outcome, 'TOO_MANY_SESSIONS') && !outcome.mayHaveCommitted;
 }
 
 /** Sends one request of its own for the attempt, and parses the response. */
@@ -304,10 +293,7 @@ async function sendOwnRequest<Result>(
     }
     if (reply.ok)
       return (await request.take?.(reply, server)) ?? unexpectedAnswerError(url, reply.status);
-    const error = errorIn(url, reply.status, await reply.text());
-    return isOfEarlierRelease(error) || request.isUnknown?.(error)
-      ? upgradeNeededError(url, error)
-      : error;
+    return errorIn(url, reply.status, await reply.text());
   } catch (thrown) {
     if (slowQueryState && attempt.isWorking && hasCallTimedOut)
       return queryTimeoutError(slowQueryState);
@@ -325,34 +311,12 @@ function queryTimeoutError({ name }: SlowQueryState): KommanderError {
   return new UntypedKommanderError(message, { code: 'READ_TIMEOUT', details: { query: name } });
 }
 
-function upgradeNeededError(url: string, cause?: KommanderError): KommanderError {
-  // A node of release 0.4.0 that only lacks a machine says so in its message alone.
-  const nodeMessage = cause?.code === 'ROUTE_NOT_FOUND' ? `. It says: ${cause.message}` : '';
-  const message = `${url} runs an earlier release, which cannot do this: upgrade it${nodeMessage}`;
-  return new KommanderError(message, { code: 'UPGRADE_NEEDED', details: { peer: url }, cause });
+/** A group exists only in a batch. After this code, its writes are sent one by one. */
+function noGroupsError(url: string): KommanderError {
+  const message = `${url} takes no groups of writes, or a proxy before it refuses batches`;
+  return new KommanderError(message, { code: 'UPGRADE_NEEDED', details: { peer: url } });
 }
 
 function isUnknownOperation(outcome: unknown): boolean {
   return isKommanderError(outcome, 'INVALID_ARGUMENT') && outcome.details.argument === 'op';
-}
-
-/**
- * Whether an error shows that the server runs an earlier release. The client has validated the
- * values, so a server that rejects one of these parameters does not know it.
- */
-function isOfEarlierRelease({
-  code,
-  details: { argument, path, reason },
-}: KommanderError): boolean {
-  if (code === 'ROUTE_NOT_FOUND')
-    return reason === undefined && /^\/v1\/(?:watch|recipes|leases|services$)/.test(String(path));
-  const newerParameters: readonly unknown[] = [
-    'idempotency-age-ms',
-    'consistency',
-    'max-staleness-ms',
-    'ttl-ms',
-    'ttlMs',
-    'lease',
-  ];
-  return code === 'INVALID_ARGUMENT' && newerParameters.includes(argument);
 }

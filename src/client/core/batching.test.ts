@@ -133,7 +133,7 @@ test('calls gather behind a batch without an answer, for a bounded time', async 
   await finish(slow);
 });
 
-test('an earlier release or a proxy that refuses a batch gets single requests for a while', async (t) => {
+test('a proxy that refuses a batch gets single requests for a while', async (t) => {
   virtualTime(t);
   const byProxies = [403, 301].map((status) => () => new Response('', { status }));
   for (const refusal of [failing('METHOD_NOT_ALLOWED'), ...byProxies]) {

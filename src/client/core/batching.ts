@@ -38,8 +38,8 @@ export const gateMs = 10;
 /** The response is JSON lines. This limit on a line is more than a node ever sends. */
 export const lineCharsMax = 8_388_608;
 /**
- * These statuses mean that an earlier release or a proxy does not accept batches at all. Redirects
- * are included because a proxy may redirect `/v1/kv` to `/v1/kv/`.
+ * These statuses mean that a proxy does not accept batches at all. Redirects are included
+ * because a proxy may redirect `/v1/kv` to `/v1/kv/`.
  */
 const batchRefusalStatuses: ReadonlySet<number> = new Set([
   301, 302, 307, 308, 400, 401, 403, 404, 405, 413, 415, 501,
@@ -206,7 +206,7 @@ async function exchange(batcher: Batcher, batch: Batch): Promise<KommanderError 
   // Long polls are not answered soon, so a batch with nothing else must not delay the next one.
   if (members.some(({ operation }) => !('waitMs' in operation))) server.batchGate = promise;
   const cancelGate = alarm(gateMs, undefined, openGate);
-  // Earlier releases accept batches only at `/v1/kv`. A server without a key-value store
+  // A proxy for a key-value store may pass only `/v1/kv`. A server without such a store
   // (`isKeyless`) lacks that route.
   const usesKvPath = !server.isKeyless && !members.some(({ operation }) => 'service' in operation);
   const limitsMs = members.map(({ limitMs }) => limitMs);

@@ -27,7 +27,7 @@ export interface KnownRange extends Hashes {
 export class KeyLeaders {
   /** The node that leads the partition of the recipes, as the last answer has told. */
   recipesLeader: string | undefined;
-  /** Milliseconds since a cluster with an earlier release has refused a group. */
+  /** Milliseconds since a group was refused because no groups get through. */
   groupRefusalAgeMs: (() => number) | undefined;
   /** Node ids by slot. */
   readonly #leaders = Array<string | undefined>(slotCount);

@@ -25,7 +25,7 @@ export function timeoutHeaders(
   { origin }: Server,
   limitsMs: readonly number[],
 ): Record<string, string> | undefined {
-  // For a page of another origin, a proxy or an earlier release may not allow the header (CORS).
+  // For a page of another origin, a proxy may not allow the header (CORS).
   if (Math.min(...limitsMs) >= ampleMs || (tab.location()?.origin ?? origin) !== origin)
     return undefined;
   return { [timeoutHeader]: limitsMs.map(Math.ceil).join() };

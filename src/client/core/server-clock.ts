@@ -29,8 +29,8 @@ export function dateHeaders(
 ): Record<string, string> {
   cluster.ms ??= wallMs() - monotonicMs();
   const sentMs = Math.max(0, Math.round(madeAtMs + (ownMs ?? cluster.ms)));
-  // For a page of another origin, a proxy or an earlier release may not allow a further header
-  // (CORS), whereas `accept` needs no permission.
+  // For a page of another origin, a proxy may not allow a further header (CORS), whereas `accept`
+  // needs no permission.
   return (tab.location()?.origin ?? origin) === origin
     ? { [sentHeader]: `${sentMs}` }
     : { accept: `*/*; ${sentHeader}=${sentMs}` };

@@ -34,7 +34,7 @@ export interface Server {
   overloadAgeMs?: () => number;
   /** Milliseconds since the server refused a batch. */
   batchRefusalAgeMs?: () => number;
-  /** The server has no key-value store, and so lacks `/v1/kv`, the older route for batches. */
+  /** The server has no key-value store, and so lacks `/v1/kv`, its route for batches. */
   isKeyless?: true;
   /** Resolves when the next batch may be sent. */
   batchGate?: Promise<void>;

@@ -92,8 +92,8 @@ export function requestOf(
     method: body === undefined ? 'DELETE' : 'PUT',
     key,
     body,
-    // An earlier release would silently ignore the idempotency headers. So always send
-    // `idempotency-age-ms`, which such a release rejects.
+    // `idempotency-age-ms` is sent even if it is 0. A server that would ignore the idempotency
+    // headers refuses the unknown parameter.
     path: (ageMs) => keyPath(key, { ...queryParameters(), 'idempotency-age-ms': ageMs }),
     headers: () => idempotencyHeaders(idempotencyKey, sequence),
     plainPath: sequence === undefined ? undefined : () => keyPath(key, queryParameters()),

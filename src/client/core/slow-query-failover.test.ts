@@ -114,13 +114,6 @@ test('a suspicion ends when its server refuses connections, or after a while', a
   assert.deepEqual([asked().at(-1), later.asked().at(-1)], ['b', 'a']);
 });
 
-test('an earlier release, which makes no brief attempts, is asked as before', async (t) => {
-  const unknown = failing('INVALID_ARGUMENT', { argument: 'isBrief' });
-  const { report, asked } = reporting([silent, unknown, answering]);
-  assert.equal(await virtualTime(t)(report()), 7);
-  assert.deepEqual(asked(), ['a', 'b briefly', 'b']);
-});
-
 test('a server that says that it works keeps the query for all of its time', async (t) => {
   const drive = virtualTime(t);
   const { report, asked } = reporting([working(20, outcome), working(100), working(2), answering]);
@@ -146,7 +139,7 @@ test('a name gets an idempotency key only once it is known to be a command', asy
     code: 'TRANSPORT_FAILED',
     mayHaveCommitted: false,
   });
-  // This is how a node of an earlier release says it.
+  // A node may also say it by refusing the options of a query.
   const { report, sent } = reporting([
     failing('INVALID_ARGUMENT', { argument: 'options' }),
     silent,

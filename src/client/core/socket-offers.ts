@@ -1,7 +1,6 @@
 // Decides when a client opens a WebSocket to a server. The client starts with HTTP, and upgrades
-// only after a response header has offered a socket. So no call waits for the upgrade, and a node
-// of an earlier release is never asked for one. A failed upgrade counts as a refusal and not as an
-// outage, because the node has just answered over HTTP.
+// only after a response header has offered a socket. So no call waits for the upgrade. A failed
+// upgrade counts as a refusal and not as an outage, because the node has just answered over HTTP.
 
 import { doubled } from '../../base/backoff.ts';
 import { type SocketMode, socketPath } from '../protocol/socket.ts';

@@ -80,13 +80,9 @@ test('a closed client renews no lease, and grants none', async () => {
   await assert.rejects(client.lease(), { code: 'NODE_CLOSED' });
 });
 
-test('a put keeps its lifetime without an idempotency key, and an earlier release is named', async () => {
+test('a put keeps its lifetime without an idempotency key', async () => {
   const written: Step = () => Response.json({ index: 1 });
   const { client, sent } = scripted([failing('TOO_MANY_SESSIONS'), written]);
   await client.put('a', 'b', { ttlMs: 5 });
   assert.deepEqual(sent.at(-1)?.query, { 'ttl-ms': '5' });
-  const earlier = scripted([failing('INVALID_ARGUMENT', { argument: 'ttl-ms' })]).client;
-  await assert.rejects(earlier.put('a', 'b', { ttlMs: 5 }), { code: 'UPGRADE_NEEDED' });
-  const without = scripted([failing('ROUTE_NOT_FOUND', { path: '/v1/leases' })]).client;
-  await assert.rejects(without.lease(), { code: 'UPGRADE_NEEDED' });
 });

@@ -58,11 +58,6 @@ class Get implements Request<Found> {
   path(): string {
     return keyPath(this.#name, consistencyQuery(this.operation()));
   }
-
-  /** The fallback for earlier releases is a linearizable read, which satisfies every level. */
-  plainPath(): string {
-    return keyPath(this.#name, {});
-  }
 }
 
 async function foundIn(response: Reply): Promise<Found | undefined> {
@@ -116,19 +111,13 @@ async function* pagesOf(
   const { prefix, from, before, consistency } = options;
   checkConsistency(options);
   const freshness = { ...consistencyQuery(options), consistency: consistency ?? 'linearizable' };
-  const newerParameters = { from, before, values: hasValues ? 'true' : undefined };
-  // Earlier releases list only locally, and only by prefix.
-  const isPlain = Object.values(newerParameters).every((each) => each === undefined);
-  const mayBeLocal = isPlain && (consistency === undefined || consistency === 'local');
+  const values = hasValues ? 'true' : undefined;
   let { after } = options;
   do {
-    const selection = { prefix, after, limit: pageKeys };
+    const selection = { prefix, after, limit: pageKeys, from, before, values };
     const request: Request<Page> = {
       method: 'GET',
-      path: () => `/v1/kv${queryOf({ ...selection, ...newerParameters, ...freshness })}`,
-      plainPath: mayBeLocal ? () => `/v1/kv${queryOf(selection)}` : undefined,
-      isUnknown: ({ code, details }) =>
-        code === 'INVALID_ARGUMENT' && `${details.argument}` in newerParameters,
+      path: () => `/v1/kv${queryOf({ ...selection, ...freshness })}`,
       take: jsonWith('keys'),
     };
     const page = await callServers(caller, request, options);

@@ -84,12 +84,11 @@ function idempotentRequestFields(
   query: Query,
   idempotencyKey: string,
   sequence: number | undefined,
-): Pick<Request<never>, 'path' | 'headers' | 'isWrite' | 'isUnknown'> {
+): Pick<Request<never>, 'path' | 'headers' | 'isWrite'> {
   return {
     path: (ageMs) => path + queryOf({ ...query, 'idempotency-age-ms': ageMs }),
     headers: () => idempotencyHeaders(idempotencyKey, sequence),
     isWrite: true,
-    isUnknown: ({ code }) => code === 'ROUTE_NOT_FOUND' || code === 'METHOD_NOT_ALLOWED',
   };
 }
 

@@ -85,7 +85,7 @@ test('a silent stream is left for the next server that can watch, and a long rev
   const revision = 'r'.repeat(4_001);
   const { client, sent } = scripted([
     stream([event('ready', revision)], cancel),
-    failing('ROUTE_NOT_FOUND', { path: '/v1/watch' }),
+    failing('ROUTE_NOT_FOUND', { path: '/v1/watch', reason: 'not-among-machines' }),
     stream([event('ready', revision), put('end', '1')], cancel),
   ]);
   assert.equal(await finish(story(client.watch())), 'ready end');

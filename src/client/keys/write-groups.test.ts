@@ -121,7 +121,7 @@ test('the writes of a group that has had no effect go on alone', async (t) => {
   }
 });
 
-test('a group that may have had an effect is repeated as it is, also past an earlier release', async (t) => {
+test('a group that may have had an effect is repeated as it is, also past a node without groups', async (t) => {
   const byServer: Readonly<Record<string, Step>> = {
     a: broken('ECONNRESET'),
     b: refusing('INVALID_ARGUMENT', { argument: 'op' }),
@@ -149,7 +149,7 @@ test('a group with an unknown outcome fails all its writes, and none goes on alo
   assert.equal(new Set(alone.map(({ idempotencyKey }) => idempotencyKey)).size, 1);
 });
 
-test('a cluster with an earlier release gets no groups for a while', async (t) => {
+test('a cluster that refuses all groups gets none for a while', async (t) => {
   const { puts, shapes } = await informed(t, [refusing('UPGRADE_NEEDED'), answering()]);
   await puts([{}, {}]);
   await puts([{}, {}]);

@@ -1,5 +1,5 @@
 // Sends puts and deletes in groups. A write with a lease goes alone. So do all writes for a while
-// after a cluster with an earlier release has refused a group.
+// after a refusal that holds for every group, as when a proxy passes no batches.
 
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import type { Written } from '../api.ts';

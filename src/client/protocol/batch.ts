@@ -20,8 +20,7 @@ export const batchLimits = {
 } as const;
 
 /**
- * The milliseconds for which the caller waits; in a batch, a list with one for each operation. It
- * is a header because earlier releases refuse unknown fields and parameters.
+ * The milliseconds for which the caller waits; in a batch, a list with one for each operation.
  */
 export const timeoutHeader = 'kommander-timeout-ms';
 
@@ -98,7 +97,7 @@ export type OperationOutcome = { readonly at: number } & (
 export interface LeaderHint {
   readonly leader: string;
   readonly range: string;
-  /** Only in the answer to a batch, and only from a release that takes groups. */
+  /** Only in the answer to a batch. */
   readonly rangeVersion?: number | undefined;
 }
 

@@ -1,6 +1,5 @@
 // How a request says when it was sent, and how a node tells a caller its time. Both are
-// milliseconds since 1970. They are headers, because earlier releases refuse unknown fields and
-// parameters. The contract is docs/reference/http-api.md.
+// milliseconds since 1970. The contract is docs/reference/http-api.md.
 
 /** The name of a request's header, or of a parameter in its header `accept`. */
 export const sentHeader = 'kommander-sent-ms';
