@@ -269,7 +269,7 @@ test('little space, few files, mixed releases and a loopback address among dista
   assert.equal(
     judgeVersions([
       ['a', '1'],
-      ['b', undefined],
+      ['b', '2'],
     ]).verdict,
     'warning',
   );

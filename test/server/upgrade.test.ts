@@ -37,13 +37,13 @@ test('the status says how far back a server can go, and what holds a feature off
   assert.match((await status(held)).stdout, /^consumers.* held back by a \(--hold-generation\)$/m);
 });
 
-test('earlier releases are skipped, and an unsafe restart is exit code 1 (slow)', async (t) => {
+test('a node without the route is named, and an unsafe restart is exit code 1 (slow)', async (t) => {
   const [url, earlier] = await Promise.all([
     singleServer(t),
     scripted(t, [[404, refusal('ROUTE_NOT_FOUND')]]),
   ]);
-  assert.match((await status(earlier)).stderr, /ask an upgraded node/);
-  const { code, stdout } = await status(`${earlier},${url}`, '--restart', 'a', '--wait', '1');
+  assert.match((await status(earlier)).stderr, /runs an earlier version/);
+  const { code, stdout } = await status(url, '--restart', 'a', '--wait', '1');
   assert.match(stdout, /^a restart of a is not safe: .*fewer than three voters/);
   assert.equal(code, 1);
   assert.match((await status(url, '--restart', 'x', '--wait', '600')).stderr, /the members are a/);

@@ -31,7 +31,7 @@ interface ServiceJson {
   readonly service: string;
   /**
    * The hash of the current build; with `--check`, of the build that freezing would make. Absent
-   * while the folder is unchanged since release 0.5.0 wrote it.
+   * while the folder has only numbered versions, and no build.
    */
   readonly build: string | undefined;
   /** The serial number of the build in its folder. A cluster numbers its versions independently. */

@@ -3,7 +3,7 @@
 
 import { basename, resolve } from 'node:path';
 import type { Command } from 'commander';
-import { invalidArgument, isKommanderError, KommanderError } from '../../base/errors.ts';
+import { invalidArgument, KommanderError } from '../../base/errors.ts';
 import { sqlOfFiles } from '../../base/migration-files.ts';
 import { unusedVariable } from '../../base/unused.ts';
 import type { migrationRequestIn as readRequest } from '../../frozen/freeze/migration-request.ts';
@@ -133,16 +133,8 @@ function run(
   });
 }
 
-/** A node of 0.7.0 refuses a body with the later fields, and is asked again without them. */
 function requestMigration(target: Target, body: MigrationRequest): Promise<Wire<MigrationJson>> {
-  const path = '/v1/upgrade/migrate';
-  return callRoute<MigrationJson>(target, path, { body }).catch((error: unknown) => {
-    if (!isKommanderError(error, 'INVALID_ARGUMENT') || error.details.argument !== 'body')
-      throw error;
-    return callRoute<MigrationJson>(target, path, {
-      body: { ...body, build: undefined, unused: undefined },
-    });
-  });
+  return callRoute<MigrationJson>(target, '/v1/upgrade/migrate', { body });
 }
 
 function resultLines({ service, build, migrations, isSkipped }: ServiceJson): string[] {

@@ -96,16 +96,14 @@ export function addRunCommands(program: Command): void {
     .option('--limit <N>', 'how many, up to 1000', '20')
     .option('--before <CURSOR>', 'continue after the run that has this cursor in the JSON')
     .action(async (workflow: string | undefined, flags: ListFlags, command: Command) => {
-      const { status, before } = flags;
-      // A node of release 0.4.0 refuses the option even if it is undefined.
-      const unsettledFilter = flags.unsettled && { unsettled: true };
+      const { status, before, unsettled } = flags;
       const limit = countIn('--limit', flags.limit, 1);
       const found = await (await open(command)).list({
         workflow,
         status,
         limit,
         before,
-        ...unsettledFilter,
+        unsettled,
       });
       const rows = found.map((run) => [
         run.workflow,
@@ -204,9 +202,7 @@ function runText(run: RunDetails): string {
   ]);
   const heads = ['step', 'kind', 'status', 'since', 'failures', 'note'];
   const error = run.error === undefined ? '' : `${escapeControlCharacters(run.error)}\n`;
-  // A node of release 0.4.0 does not report the remaining effects.
-  const remaining = (run as Partial<RunDetails>).remaining ?? [];
-  const remains = remaining.map(({ name, reason, target }) => [
+  const remains = run.remaining.map(({ name, reason, target }) => [
     name ?? '(any step that was running)',
     reasons[reason],
     target ?? '-',

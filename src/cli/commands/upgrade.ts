@@ -1,5 +1,4 @@
-// `kommander upgrade status` and `cancel-timers`. During an upgrade, only the upgraded nodes can
-// answer them.
+// `kommander upgrade status` and `cancel-timers`.
 
 import type { Command } from 'commander';
 import { must } from '../../base/assert.ts';
@@ -12,7 +11,7 @@ import type {
 import { duration } from '../../server/options/values.ts';
 import { valueIn } from '../arguments.ts';
 import { addClusterCommand, addCommand } from '../command.ts';
-import { askedUrl, callRoute, jsonOf } from '../remote/requests.ts';
+import { callRoute } from '../remote/requests.ts';
 import { type Target, targetOf } from '../remote/target.ts';
 import { waitUntil } from '../remote/waiting.ts';
 import type { Wire } from '../remote/wire.ts';
@@ -69,7 +68,7 @@ async function showStatus(
   const target = targetOf(command);
   if (nodeId === undefined) {
     if (wait !== undefined) throw invalidArgument('--wait', '--wait needs --restart NODE');
-    return show(command, await askUpgraded(target), upgradeText);
+    return show(command, await askStatus(target), upgradeText);
   }
   const waitMs = 1_000 * valueIn('--wait', wait ?? '0', duration('seconds', 0, 86_400));
   const node = await withProgress(command, `checking ${nodeId}`, (progress) =>
@@ -90,11 +89,11 @@ async function awaitSafe(
   let last: Wire<NodeJson> | KommanderError | undefined;
   const isSafe = async (): Promise<boolean> => {
     try {
-      last = nodeIn(await askUpgraded(target), nodeId);
+      last = nodeIn(await askStatus(target), nodeId);
       if (last.restart.isSafe) return true;
       progress(`${last.restart.reason}`);
     } catch (error) {
-      // The only upgraded node may still be starting.
+      // The node may still be starting.
       if (!isKommanderError(error) || !(error.retryable || error.code === 'TRANSPORT_FAILED'))
         throw error;
       last = error;
@@ -117,22 +116,6 @@ function nodeIn({ nodes }: Wire<UpgradeJson>, nodeId: string): Wire<NodeJson> {
   );
 }
 
-/**
- * Tries the URLs until a node has the route; nodes of earlier releases do not. @throws
- * UPGRADE_NEEDED, and the errors of `request`
- */
-async function askUpgraded(target: Target): Promise<Wire<UpgradeJson>> {
-  for (let { urls } = target; urls.length > 0; ) {
-    const rest = { ...target, urls };
-    try {
-      return await jsonOf<UpgradeJson>(rest, '/v1/upgrade');
-    } catch (error) {
-      if (!isKommanderError(error, 'ROUTE_NOT_FOUND')) throw error;
-      urls = urls.filter((url) => url !== askedUrl(rest));
-    }
-  }
-  throw new KommanderError(
-    `only earlier versions answer at ${target.urls.join(', ')}: ask an upgraded node; the first may be upgraded when /readyz of all nodes is 200`,
-    { code: 'UPGRADE_NEEDED' },
-  );
+function askStatus(target: Target): Promise<Wire<UpgradeJson>> {
+  return callRoute<UpgradeJson>(target, '/v1/upgrade');
 }

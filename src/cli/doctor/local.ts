@@ -158,8 +158,7 @@ async function fetchNodeReport(options: ServeOptions): Promise<readonly Check[]>
         failed('node', found, 'See its log, and whether its process is paused.'),
         ...uncheckedItems,
       ];
-    const isEarlierRelease = isKommanderError(error, 'ROUTE_NOT_FOUND');
-    return [unchecked('node', found, isEarlierRelease ? undefined : step), ...uncheckedItems];
+    return [unchecked('node', found, step), ...uncheckedItems];
   }
 }
 

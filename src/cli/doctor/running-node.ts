@@ -161,10 +161,11 @@ function judgeVoters(partitions: Wire<ClusterOverview>['partitions']): Check[] {
 }
 
 function judgeReleases(nodes: Wire<ClusterOverview>['nodes']): Check[] {
-  const known = nodes.filter(({ report, absence }) => report || absence === 'earlier-release');
-  const silent = nodes.flatMap((node) => (known.includes(node) ? [] : node.nodeId));
+  const silent = nodes.flatMap(({ nodeId, report }) => (report ? [] : nodeId));
   return [
-    judgeVersions(known.map(({ nodeId, report }) => [nodeId, report?.release])),
+    judgeVersions(
+      nodes.flatMap(({ nodeId, report }) => (report ? [[nodeId, report.release] as const] : [])),
+    ),
     ...(silent.length === 0 ? [] : [unchecked('versions', `no report from ${listed(silent)}`)]),
   ];
 }

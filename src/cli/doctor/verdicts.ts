@@ -97,11 +97,10 @@ export function judgeClocks(clocks: readonly PeerClock[]): Check {
   );
 }
 
-/** A node and its release; the release is undefined if the node is too old to report it. */
-export type NodeRelease = readonly [nodeId: string, release: string | undefined];
+export type NodeRelease = readonly [nodeId: string, release: string];
 
 export function judgeVersions(releases: readonly NodeRelease[]): Check {
-  const groups = Map.groupBy(releases, ([, release]) => release ?? 'an earlier release');
+  const groups = Map.groupBy(releases, ([, release]) => release);
   const found = [...groups]
     .map(([release, nodes]) => `${release} on ${listed(nodes.map(([nodeId]) => nodeId))}`)
     .join('; ');

@@ -149,7 +149,7 @@ export function send(url: string, call: HttpCall): Promise<HttpReply> {
   return new Promise((resolve, reject) => {
     // An answer with `nodePortHeader` comes from the port for peers, not from the HTTP API.
     const answered = (answer: IncomingMessage): void => {
-      // Nodes of earlier releases keep the connection open when they cannot serve a request.
+      // A proxy may keep the connection open, and tied to the node that cannot serve the request.
       if ((answer.statusCode ?? 0) >= 502) {
         request.shouldKeepAlive = false;
         closeIdleConnections();

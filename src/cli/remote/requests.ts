@@ -275,7 +275,7 @@ export async function jsonOf<Json>(
 }
 
 /**
- * Gets JSON from a route that earlier releases lack, or posts `body` to it.
+ * Gets JSON from a route, or posts `body` to it. A node that lacks the route is called too old.
  * @throws as `request`
  */
 export async function callRoute<Json>(

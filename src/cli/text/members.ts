@@ -7,7 +7,7 @@ import { alignedLines } from '../terminal/table.ts';
 
 /**
  * `version` is that of the membership, 0 until its first change. It and the column `phase` appear
- * only after that change. Until then, scripts get the same table as from earlier releases.
+ * only after that change.
  */
 export function membersTable({
   node,
@@ -34,16 +34,8 @@ export function membersTable({
     : [];
   if (state !== undefined) caveats.push(notRunningLine(node, state));
   if (version === 0) return [...alignedLines([columns, ...rows]), ...caveats, ''].join('\n');
-  // A node of an earlier release sends no `unconfirmed`: it does not ask the leaders, and so is
-  // sure of the roles only where it has a replica.
-  const isPartial =
-    unconfirmed === undefined &&
-    members.some(
-      (each) => each.node === node && each.voterOf.length + each.learnerOf.length < partitionCount,
-    );
-  const note = isPartial ? `; roles may be out of date where ${node} has no replica` : '';
   const table = alignedLines([[...columns, 'phase'], ...rows]);
-  return [...table, ...caveats, `version ${version}${note}`, ''].join('\n');
+  return [...table, ...caveats, `version ${version}`, ''].join('\n');
 }
 
 /** Says why a node's view of the cluster is of little use. */
