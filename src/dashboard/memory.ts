@@ -16,7 +16,7 @@ export interface MemoryFigures {
   readonly isRefusing: boolean;
 }
 
-/** Undefined if the node knows no limit, or runs a release that does not report its memory. */
+/** Undefined if the node knows no limit. */
 export function memoryFigures({ memory }: Pick<NodeReport, 'memory'>): MemoryFigures | undefined {
   if (memory?.nearestLimit === undefined) return undefined;
   const { process, stateBytes, quotaBytes, nearestLimit, fullness, isRefusing } = memory;

@@ -11,8 +11,6 @@ import type { Kind } from './item-actions.ts';
 import { fetchJson, timeoutSignal } from './requests.ts';
 import { pluralize } from './words.ts';
 
-const downgradeWarning = 'After the first such change, you cannot downgrade to release 0.3.0.';
-
 /**
  * Calls a recipe (a built-in queue, lock or schedule). The call is sent in the body, as
  * `kommander/client` does, because not every name fits into a path.
@@ -58,16 +56,13 @@ export function jobKind(name: string): Kind<FoundItem> {
       {
         name: 'Promote',
         participle: 'promoted',
-        effects: ['A job goes to the end of the queue now, without its delay.', downgradeWarning],
+        effects: ['A job goes to the end of the queue now, without its delay.'],
         ...verbFor('queue.promote', 'delayed'),
       },
       {
         name: 'Cancel',
         participle: 'cancelled',
-        effects: [
-          'A job is deleted permanently, unless a worker has it or it has failed by now.',
-          downgradeWarning,
-        ],
+        effects: ['A job is deleted permanently, unless a worker has it or it has failed by now.'],
         isFinal: true,
         newCheck,
         ...verbFor('queue.cancel', 'ready', 'delayed'),
@@ -79,11 +74,7 @@ export function jobKind(name: string): Kind<FoundItem> {
 export function pauseQueue(name: string, isPaused: boolean): Action {
   const buttonLabel = isPaused ? 'Pause' : 'Resume';
   const steps = isPaused
-    ? [
-        'Workers finish the jobs that they have, and get no others.',
-        'Jobs can still be added.',
-        downgradeWarning,
-      ]
+    ? ['Workers finish the jobs that they have, and get no others.', 'Jobs can still be added.']
     : ['Workers get the jobs of the queue again.'];
   return actionOf(
     { title: `${buttonLabel} the queue “${name}”`, buttonLabel },
@@ -99,7 +90,6 @@ export function drainQueue(name: string): Action {
   const steps = [
     'All jobs that are ready or delayed when you confirm are deleted permanently, also new ones.',
     'Taken and failed jobs stay.',
-    downgradeWarning,
   ];
   return actionOf(
     { title: `Drain the queue “${name}”`, buttonLabel: 'Drain', confirmationText: 'drain' },

@@ -1,11 +1,11 @@
 // The statuses of runs, and the actions on runs.
 
 import type { RunStatus, RunSummary } from '../workflows/index.ts';
+import type { Timeline } from '../workflows/service/timeline.ts';
 import type { Action } from './actions.ts';
 import { hrefOf } from './address.ts';
 import { actionOn, type Kind, type Verb } from './item-actions.ts';
 import { timeoutSignal } from './requests.ts';
-import { askTimeline } from './run-timeline.ts';
 import type { Tone } from './verdict.ts';
 import { callWorkflows } from './workflow-calls.ts';
 
@@ -90,7 +90,7 @@ export function forceRetry(run: RunSummary, obstacle: string): Action {
 
 /** Undefined if the run is gone, also if another one has its id by now. */
 async function presentOf({ workflow, id, cursor }: RunSummary): Promise<RunSummary | undefined> {
-  const present = await askTimeline({ workflow, id }, timeoutSignal());
+  const present = await callWorkflows<Timeline>('timeline', { workflow, id }, timeoutSignal());
   return present?.cursor === cursor ? present : undefined;
 }
 

@@ -144,23 +144,6 @@ suite('the pages of the dashboard', { skip: skipWithoutBrowser, timeout: 600_000
     await check('run');
   });
 
-  test('a run is shown without its attempts if a node of release 0.4.0 has it', async (t) => {
-    t.after(() => page.unrouteAll({ behavior: 'ignoreErrors' }));
-    await page.route('**/v1/call', async (route) => {
-      const { name } = route.request().postDataJSON() as { name: string };
-      const refusal = { code: 'MACHINE_VERSION', message: 'partition 2 runs version 1' };
-      if (name === 'timeline') return await route.fulfill({ status: 503, json: refusal });
-      const json = (await (await route.fetch()).json()) as { result?: { remaining?: unknown } };
-      delete json.result?.remaining;
-      await route.fulfill({ json });
-    });
-    await visit(['workflows', 'checkout', 'order-17'], { step: 'reserve seats' });
-    await shows(page, 'A node of an earlier release has answered');
-    await shows(step('charge card'), '3 failed attempts');
-    assert.equal(await step('charge card').locator('.phase').count(), 1);
-    await shows(step('reserve seats'), '"F13"');
-  });
-
   test('an address of something that does not exist says so', async () => {
     for (const [parts, text] of [
       [['workflows', 'checkout', markup], 'There is no such run'],

@@ -13,9 +13,9 @@ import type { Page } from '../page.ts';
 import { emptyState, factList, heading, loading, relativeTime } from '../page-parts.ts';
 import { notice } from '../parts.ts';
 import { forceRetry, hasEnded, runHref, runKind } from '../run-actions.ts';
-import { askTimeline, type ShownRun } from '../run-timeline.ts';
 import { clusterNowMs } from '../state.ts';
 import { dateAndTime, formatDuration, formatInteger } from '../words.ts';
+import { callWorkflows } from '../workflow-calls.ts';
 import { runCondition } from './run-list.ts';
 import { problemText, timelineView } from './timeline.ts';
 
@@ -28,7 +28,7 @@ const reasons: Readonly<Record<RemainingEffect['reason'], string>> = {
 export function runPage(
   name: Pick<Timeline, 'workflow' | 'id'>,
   query: Query,
-): Page<{ readonly run: ShownRun | undefined }> {
+): Page<{ readonly run: Timeline | undefined }> {
   const { workflow, id: title } = name;
   const timelineRequest = {
     ...name,
@@ -45,7 +45,7 @@ export function runPage(
     title,
     needsFullAccess: true,
     async read(signal) {
-      const run = await askTimeline(timelineRequest, signal);
+      const run = await callWorkflows<Timeline>('timeline', timelineRequest, signal);
       wasFound ||= run !== undefined;
       return { run };
     },
@@ -72,7 +72,7 @@ function buttonsOf(run: Timeline): unknown {
   return html`${actionButton('Retry by force', forceRetry(run, run.obstacle))}${itemButtons({ ...runKind, verbs }, run)}`;
 }
 
-function runView(run: ShownRun): TemplateResult {
+function runView(run: Timeline): TemplateResult {
   const { startedAtMs, sinceMs, parent, error, problem, obstacle, unreadSignals } = run;
   const isOver = hasEnded(run);
   return html`${factList({
@@ -85,7 +85,6 @@ function runView(run: ShownRun): TemplateResult {
   })}
     ${textBlock('Error', problemText(error ?? '', problem) || undefined, 'warning')}
     ${obstacle && notice('info', `A retry is unsafe: ${obstacle}.`)}
-    ${run.isFromEarlierRelease && notice('info', 'A node of an earlier release has answered. Until it is upgraded, this page lacks the single attempts, the parent, and what remains of the run.')}
     ${run.remaining.length > 0 ? remainingView(run) : nothing}
     ${timelineView(run)}
     <div class="blocks">
