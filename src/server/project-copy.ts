@@ -13,8 +13,7 @@ import { nameAmong } from './input/spellings.ts';
 import { type Environment, plainText } from './input/variables.ts';
 import { parseWrittenObject } from './input/written-object.ts';
 
-/** The commands that load a module, each with the first release that has it. */
-const firstReleases: Readonly<Record<string, string>> = { serve: '0.4.0', freeze: '0.5.0' };
+const commandsWithModule: readonly string[] = ['serve', 'freeze'];
 
 export interface ProjectCopy {
   readonly folder: string;
@@ -59,16 +58,14 @@ export function copyToRun(
     strict: false,
   });
   const [command = '', ...others] = positionals;
-  const firstRelease = Object.hasOwn(firstReleases, command) ? firstReleases[command] : undefined;
-  if (firstRelease === undefined) return undefined;
+  if (!commandsWithModule.includes(command)) return undefined;
   // The values of flags that are not listed above are among these words too, so the module is
   // recognized by its extension.
   const argument = others.find((word) => /\.[cm]?[jt]sx?$/.test(word) && isFile(word));
   const module = argument ?? (command === 'serve' ? servedModule(values, environment) : undefined);
   const copy = module === undefined ? undefined : projectCopyOf(module);
   if (copy?.entryFile === undefined) return undefined;
-  const isOlder = copy.release.localeCompare(firstRelease, 'en', { numeric: true }) < 0;
-  return isOlder ? undefined : { ...copy, command, entryFile: copy.entryFile };
+  return { ...copy, command, entryFile: copy.entryFile };
 }
 
 /** The option `machines`, from the same sources as in `readServeOptions`. */

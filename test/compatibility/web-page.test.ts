@@ -35,7 +35,7 @@ const page = `
     return counts;
   };`;
 
-for (const commit of ['91011f5', undefined]) {
+for (const commit of ['ea72d37', undefined]) {
   test(`a page of another origin writes to nodes of ${commit ?? 'today'}`, { skip }, async (t) => {
     const browser = await openBrowser();
     t.after(() => browser.close());

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { releaseVersion } from '../../src/base/release.ts';
 import { readServeOptions } from '../../src/server/options/serve.ts';
-import { copyToRun } from '../../src/server/project-copy.ts';
+import { copyToRun, projectCopyOf } from '../../src/server/project-copy.ts';
 import { warningsOf } from '../../src/server/serve/services.ts';
 import { type NodeProcess, serveProcess } from '../support/node-process.ts';
 import { root } from '../support/pages.ts';
@@ -112,24 +112,22 @@ test("serve and freeze go to the project's copy, wherever the module is named", 
     assert.equal(copyToRun(words, environment), undefined, words.join(' '));
 });
 
-test('a copy gets no command that its release lacks, and serve then warns', async (t) => {
-  const commandsOf = ({ module }: Project): string[] =>
-    ['serve', 'freeze'].filter((command) => copyToRun([command, module], {}));
-  assert.deepEqual(commandsOf(await projectWith(t, '0.4.0')), ['serve']);
-  const old = await projectWith(t, '0.3.0');
-  assert.deepEqual(commandsOf(old), []);
-  const options = readServeOptions({ flags: { machines: old.module }, environment: {} });
-  assert.match(warningsOf(options)[0]?.advice ?? '', /imports Kommander 0\.3\.0 from .*npx/);
+test('serve warns of a copy that has no command to hand over to', async (t) => {
+  const project = await projectWith(t, '0.12.0');
+  rmSync(projectCopyOf(project.module)?.entryFile ?? assert.fail());
+  assert.equal(copyToRun(['serve', project.module], {}), undefined);
+  const options = readServeOptions({ flags: { machines: project.module }, environment: {} });
+  assert.match(warningsOf(options)[0]?.advice ?? '', /imports Kommander 0\.12\.0 from .*npx/);
 });
 
 test('another release gets the process with its signals, and the log says so (slow)', async (t) => {
   const command = `process.on('SIGTERM', () => setImmediate(() => process.exit(7)));
     setInterval(() => {}, 1000);
     setImmediate(() => console.log(process.pid));`;
-  const node = await serve(t, await projectWith(t, '0.4.0', command), '--flag-of-its-own');
+  const node = await serve(t, await projectWith(t, '0.12.0', command), '--flag-of-its-own');
   await until(() => node.stdout !== '' && node.stderr !== '', 20);
   assert.equal(Number(node.stdout), node.child.pid);
-  const line = { msg: 'project-release-runs', release: '0.4.0', installed: releaseVersion };
+  const line = { msg: 'project-release-runs', release: '0.12.0', installed: releaseVersion };
   assert.partialDeepStrictEqual(JSON.parse(node.stderr), line);
   assert.equal(await node.end('SIGTERM'), 7);
 });

@@ -139,7 +139,7 @@ test('a name gets an idempotency key only once it is known to be a command', asy
     code: 'TRANSPORT_FAILED',
     mayHaveCommitted: false,
   });
-  // A node may also say it by refusing the options of a query.
+  // The node refuses a query's options for a command.
   const { report, sent } = reporting([
     failing('INVALID_ARGUMENT', { argument: 'options' }),
     silent,

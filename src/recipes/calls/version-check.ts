@@ -2,7 +2,6 @@
 // command of version 2 triggers that migration, so a call that would have no effect in version 1
 // checks first.
 
-import { isKommanderError } from '../library.ts';
 import { aName, type Operation, operation } from '../operation.ts';
 import {
   ask,
@@ -37,15 +36,8 @@ export async function sendIfSwitched<Fields extends { readonly name: string }>(
   checkWrite(options);
   const datedOptions = withStartTime(context.clock, options);
   const { idempotencyKey: _, ...limits } = options ?? {};
-  const asking = ask(context, switched, { name: fields.name }, limits);
   return (
-    (await asking.catch(falseIfQueryUnknown)) &&
+    (await ask(context, switched, { name: fields.name }, limits)) &&
     (await send(context, command, fields, datedOptions))
   );
-}
-
-/** A replica of an earlier release does not know the query. */
-export function falseIfQueryUnknown(error: unknown): false {
-  if (!isKommanderError(error, 'REQUEST_REFUSED')) throw error;
-  return false;
 }

@@ -22,7 +22,6 @@ import {
   waitedMsOf,
 } from '../calls/context.ts';
 import { isUrgent } from '../calls/urgent-commands.ts';
-import { falseIfQueryUnknown } from '../calls/version-check.ts';
 import { momentOf } from '../leases/moments.ts';
 import { jsonTextOf, type OperationCall, type Version } from '../operation.ts';
 import type { State } from '../state.ts';
@@ -84,7 +83,7 @@ export function linkOf(
 
   /**
    * Migrates the partition to the version that the command needs, and then writes the command. A
-   * replica of an earlier release would stop at a command of a later version, or skip it.
+   * replica would stop at a command of a later version than its state has, or skip it.
    */
   async function migrateThenWrite(
     call: OperationCall,
@@ -112,7 +111,10 @@ export function linkOf(
         { kind: idle.kind, call: copy } as OperationCall,
         remainingLimits(),
       );
-      const noOp = await asking.catch(falseIfQueryUnknown);
+      const noOp = await asking.catch((error: unknown) => {
+        // The query refuses an invalid command. The write then says why.
+        if (!isKommanderError(error, 'REQUEST_REFUSED')) throw error;
+      });
       if (noOp) return (noOp as { readonly result: unknown }).result;
     }
     await node.requireVersion(partition.partitionId, version, remainingLimits());

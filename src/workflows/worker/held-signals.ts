@@ -22,11 +22,7 @@ export async function checkHeldSignals(link: Link, replay: Replay): Promise<void
   if (records.stop !== undefined || !(isFinished || next.length > 0)) return;
   const waits = [...signalWaits.newest].filter(([, wait]) => mayBeHeld(invocation, wait));
   if (waits.length === 0) return;
-  // A node of an earlier release does not tell the queue, but the history shows some of it.
-  const declined: QueuedSignal[] = waits
-    .filter(([, { task }]) => records.declinedWaits.has(task.name))
-    .map(([name]) => ({ name, isHeld: true }));
-  const { queue = declined } = (await link.service.script(nameOf(replay.script.run))) ?? {};
+  const { queue = [] } = (await link.service.script(nameOf(replay.script.run))) ?? {};
   let hasOlderToRead = false;
   for (const signal of queue) {
     // A function that waits for this signal, or for an older one, reads them in their order.

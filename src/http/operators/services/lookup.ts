@@ -31,7 +31,7 @@ export function serviceFor({ node, namedMachines }: Served, name = ''): ServiceA
   );
 }
 
-/** Runs one of the built-in administration queries. @throws UPGRADE_NEEDED, and as a read */
+/** Runs one of the built-in administration queries. @throws as a read */
 export async function runOperatorQuery<Value>(
   access: ServiceAccess,
   { route, name, input }: { readonly route: Route; readonly name: string; readonly input: unknown },
@@ -39,11 +39,7 @@ export async function runOperatorQuery<Value>(
 ): Promise<{ readonly version: number; readonly value: Value }> {
   const call = { name, key: '', firstVersion: 1, lastVersion: 1, inputs: [input] };
   const reply = await sendEncodedQuery(access, route, call, options).catch(rethrowWithReasonOnly);
-  if (reply.hasResult) return { version: reply.version, value: reply.result as Value };
-  throw new KommanderError(
-    `the leader of partition ${reply.partitionId} runs an earlier release; upgrade all nodes first`,
-    { code: 'UPGRADE_NEEDED' },
-  );
+  return { version: reply.version, value: reply.result as Value };
 }
 
 /**

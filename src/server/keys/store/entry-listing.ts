@@ -63,7 +63,7 @@ export function entriesIn(
   return { entries, next: undefined };
 }
 
-/** @throws PARTITION_MOVED, UPGRADE_NEEDED, and as a read */
+/** @throws PARTITION_MOVED, and as a read */
 export async function listEntries(
   node: Listing['node'],
   selection: Listing['selection'],
@@ -147,14 +147,7 @@ async function queryEntries(
   bounds: Partial<EntrySelection> & Pick<EntrySelection, 'bytesMax'>,
 ): Promise<EntriesAnswer> {
   const request = encode(requestCodec, { kind: 'entries', ...selection, ...bounds });
-  try {
-    return decode(entriesCodec, (await node.query(partitionId, request, read)).answer);
-  } catch (cause) {
-    if (!isKommanderError(cause, 'REQUEST_REFUSED')) throw cause;
-    const message = `the leader of partition ${partitionId} runs a release that cannot list values or ranges; upgrade it`;
-    const peer = node.leaderOf(partitionId);
-    throw new KommanderError(message, { code: 'UPGRADE_NEEDED', details: { peer }, cause });
-  }
+  return decode(entriesCodec, (await node.query(partitionId, request, read)).answer);
 }
 
 function byKey(one: ListedEntry, other: ListedEntry): number {

@@ -102,7 +102,7 @@ export class ChangeSource {
 
   /**
    * A page with only the changes of its hashes.
-   * @throws REVISION_GONE, UPGRADE_NEEDED, and as a read
+   * @throws REVISION_GONE, and as a read
    */
   changes(query: ChangesQuery): Promise<ChangesPage> {
     const ask = (): Promise<ChangesPage> =>
@@ -207,14 +207,7 @@ export class ChangeSource {
     options: QueryOptions,
   ): ReturnType<KommanderNode['query']> {
     const all = { ...options, timeoutMs: unavailableMsMax, signal: this.#closing.signal };
-    try {
-      return await this.#options.node.query(partitionId, encode(watchQueryCodec, query), all);
-    } catch (cause) {
-      if (!isKommanderError(cause, 'REQUEST_REFUSED')) throw cause;
-      const message = `the leader of partition ${partitionId} runs a release without watches; upgrade it`;
-      const peer = this.#options.node.leaderOf(partitionId);
-      throw new KommanderError(message, { code: 'UPGRADE_NEEDED', details: { peer }, cause });
-    }
+    return await this.#options.node.query(partitionId, encode(watchQueryCodec, query), all);
   }
 
   /** Reports the first entry after `index` that may change keys. Never rejects. */

@@ -45,7 +45,7 @@ export class Watches {
   /**
    * Begins a watch. Errors after that are its last event.
    *
-   * @throws INVALID_ARGUMENT, REVISION_GONE, QUEUE_FULL, UPGRADE_NEEDED, and as a read
+   * @throws INVALID_ARGUMENT, REVISION_GONE, QUEUE_FULL, and as a read
    */
   async open(request: WatchRequest): Promise<AsyncGenerator<Uint8Array>> {
     const watcher = this.#add(request);
