@@ -73,8 +73,8 @@ export class KommanderError extends Error {
   }
 }
 recogniseCopies(KommanderError, 'KommanderError');
-// `toJSON` is no member of the type, because the type must also fit the errors of an earlier
-// release.
+// `toJSON` is no member of the type, because the type must also fit the errors of other copies
+// of the library.
 Object.defineProperty(KommanderError.prototype, 'toJSON', {
   value(this: Error) {
     return errorJson(this);

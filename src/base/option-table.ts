@@ -41,7 +41,7 @@ interface Traits<Value, Settings> {
   readonly byDefault?: Value | undefined;
   readonly deriveDefault?: Derivation<Value, Settings> | undefined;
   readonly isRequired?: true | undefined;
-  /** `null` counts as absent, as it did in earlier releases. Other options refuse `null`. */
+  /** `null` counts as absent. Other options refuse `null`. */
   readonly allowsNull?: true;
   /** No message shows the value. */
   readonly isSecret?: true;

@@ -130,10 +130,7 @@ function prefixesOf(limits: readonly string[], refusal: (problem: string) => Err
   };
 }
 
-/**
- * Refuses lines that would defeat a token's prefixes or id. Earlier releases cannot read a file
- * with those at all, so being strict here breaks no existing file.
- */
+/** Refuses lines that would defeat a token's prefixes or id. */
 function checkPrefixedTokens(grants: readonly Grant[], origin: string): void {
   const prefixed = grants.filter(
     ({ access, id }) => typeof access === 'object' || id !== undefined,

@@ -65,7 +65,7 @@ export interface MigrationRequest {
   readonly migrations: readonly OfferedMigration[];
   /** The key column of each of its tables. */
   readonly keys: NumberedBuild['keys'];
-  /** Its id. Release 0.7.0 sends neither this nor `unused`. */
+  /** Its id. */
   readonly build?: string | undefined;
   /** The command's variable KOMMANDER_UNUSED. */
   readonly unused?: string | undefined;

@@ -1,5 +1,5 @@
-// Warns of unknown options of those adapters that ignored them in earlier releases. An error would
-// break existing programs. The warning uses `process.emitWarning`, because an adapter is made
+// Warns of unknown options of some adapters. An error would break programs that run on 0.12.0.
+// The warning uses `process.emitWarning`, because an adapter is made
 // before its node, and that node may have no logger.
 
 import { misspeltName } from '../base/misspelling.ts';

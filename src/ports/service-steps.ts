@@ -10,7 +10,7 @@ import type { BuildFacts } from './builds.ts';
 export interface Agenda {
   /** The version of the state; 0 until an entry has chosen one. */
   readonly version: number;
-  /** Whether the state is that of a first version with `apply`, which earlier releases know. */
+  /** Whether the state is that of a first version with `apply`. */
   readonly isPlain: boolean;
   /** Whether the state's version can be split and merged; in version 0, whether every one can. */
   readonly canSplit: boolean;
@@ -91,8 +91,8 @@ export type MigrationKind = 'none' | 'concurrent' | 'blocking';
 
 /**
  * The stages of a journal (the events that a partition keeps for subscribers). `earlier`: it
- * follows the rules of earlier releases. `wanted`: it still does, and the leader should upgrade it.
- * `upgraded`: it follows the current rules.
+ * has had no step `journal`, and follows the first rules. `wanted`: it still does, and the leader
+ * should upgrade it. `upgraded`: it follows the current rules.
  */
 export type JournalStage = 'earlier' | 'wanted' | 'upgraded';
 
@@ -105,25 +105,19 @@ export type ServiceStep =
   /** Gives a partition that has had no command the initial state of this version. */
   | { readonly kind: 'begin'; readonly version: number };
 
-/**
- * The step `journal` is `begin`, and also upgrades the journal. A replica on a release of
- * generation 6 does not know this step, and stops at it.
- */
+/** The step `journal` is `begin`, and also upgrades the journal. */
 export type LeaderStep =
   | ServiceStep
   | { readonly kind: 'journal'; readonly version: number }
-  /** From now on, a timer that throws is kept. A release of generation 11 stops at this step. */
+  /** From now on, a timer that throws is kept. */
   | { readonly kind: 'keepFailedTimers' }
-  /** The same, and it keeps its time. A release of generation 12 stops at this step. */
+  /** The same, and it keeps its time. */
   | { readonly kind: 'orderFailedTimers' }
-  /**
-   * From now on, the journal is trimmed by sweeps, and one that is under way goes on. A release of
-   * generation 13 stops at this step.
-   */
+  /** From now on, the journal is trimmed by sweeps, and one that is under way goes on. */
   | { readonly kind: 'sweep'; readonly keyRouting: (typeof keyRoutings)[number] }
   /**
-   * From now on, a consumer loses no event unless it has `whenFull: 'drop'`. A release of
-   * generation 14 stops at this step.
+   * From now on, a consumer loses no event unless it has `whenFull: 'drop'`. A replica of
+   * 0.12.0 stops at this step.
    */
   | { readonly kind: 'guard' }
   /** Drops half of the data of this rank in `_sheddableBytes`, within `sheddingMs`. */
@@ -146,8 +140,8 @@ export const timersSkippedMax = 256;
 
 /**
  * Fires timers, and limits the memory of an SQL statement for the rest of the term; 0 lifts the
- * limit. The bytes are written as the number of a timer that no entry has. So an earlier release
- * takes the step for a plain `fire`, and a downgrade stays possible.
+ * limit. The bytes are written as the number of a timer that no entry has. So the step has the
+ * stored format of a plain `fire`.
  */
 export function statementLimitStep(bytes: number, keeping?: KeepingKind): LeaderStep {
   const mark = keeping === undefined ? [] : [timersSkippedMax + keepingKinds.indexOf(keeping)];
@@ -170,7 +164,7 @@ export function statementLimitIn(step: LeaderStep): number | undefined {
   return first >= timersSkippedMax ? first - timersSkippedMax : undefined;
 }
 
-/** The type of the entry. Earlier releases stop at it. */
+/** The type of the entry. */
 export const serviceStepType = '_service';
 
 /** The type of the entries that carry messages between partitions, or delete delivered ones. */

@@ -10,8 +10,8 @@ export async function showSchedule({ recipes, name, read }: RecipeRequest): Prom
 
 export async function removeSchedule(request: RecipeRequest): Promise<object> {
   const { recipes, name, once } = request;
-  // After the first write to the recipes, the cluster cannot go back to an earlier release. A
-  // mistyped name must not cause that, so the schedule is looked up first.
+  // The write would create the recipes' partition, or migrate it. A mistyped name must not cause
+  // that, so the schedule is looked up first.
   const isUnknown =
     once.idempotencyKey === undefined && !(await scheduleMethods(recipes).scheduleStatus(name));
   return { found: !isUnknown && (await write(request, remove, { name }, once)) };

@@ -145,7 +145,7 @@ export function dispatcherOf(
 /**
  * An unknown operation whose name looks like a recipe's stops the replica: replicas of a later
  * release apply it, and this replica would diverge from them.
- * Version 1 must behave like release 0.2.0, which does not treat `schedule` as a recipe's name.
+ * Version 1 does not treat `schedule` as a recipe's name, and its stored logs must replay so.
  */
 function unknownOperation(kind: unknown, version: Version): Error {
   const pattern = /^(lease|lock|map|queue|schedule|sequence)\.\w+$/;

@@ -59,7 +59,7 @@ export interface State {
    * A restore or recovery skips log indexes. The counters then jump, so that no lost token, id or
    * revision is issued again (`node/lost-values.ts`). To notice that, `era` is the last epoch
    * (block of 2^40 log indexes) that was seen; snapshots store it under that name. `era` and
-   * `skips` are absent until the first jump, as in the states of earlier releases.
+   * `skips` are absent until the first jump, so that stored states keep their bytes.
    */
   era?: number;
   /** Ascending, one per jump: no change has a revision in `after + 1 … through`. */

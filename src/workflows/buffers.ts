@@ -1,6 +1,5 @@
 // The HTTP port carries a Buffer as a plain Uint8Array. So a call or an answer of the service lists
-// which of its byte arrays are Buffers, and the other side turns these back. A peer of release
-// 0.4.0 ignores the list.
+// which of its byte arrays are Buffers, and the other side turns these back.
 
 import { types } from 'node:util';
 

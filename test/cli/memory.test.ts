@@ -119,7 +119,7 @@ test('only the newest finished snapshot of a partition with keys counts', async 
   ]);
 });
 
-test('a node of an earlier release, which tells nothing of its memory, is shown without it', () => {
+test('a node that tells nothing of its memory is shown without it', () => {
   const status = { node: 'a', clusterId: 'x', state: 'running', diskFull: false, roster: [] };
   const indexes = { commitIndex: 0, lastApplied: 0, lastIndex: 0 };
   const partition = { partition: 1, role: 'leader', term: 1, leader: 'a', stopped: null };

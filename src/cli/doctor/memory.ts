@@ -114,8 +114,7 @@ export function judgeSnapshotFit(states: readonly StateSize[], limits: MemoryLim
  */
 export function judgeMemory(report: Wire<NodeReport>, findings: readonly Finding[]): Check[] {
   const { nodeId, memory, largestStates = [] } = report;
-  if (!memory)
-    return [unchecked('memory', 'the node runs an earlier release, which does not tell')];
+  if (!memory) return [unchecked('memory', 'the node does not report it')];
   const finding = findings.find(
     (each) => each.nodeId === nodeId && each.cause.startsWith('memory-'),
   );

@@ -11,7 +11,7 @@ const limitNames: Readonly<Record<MemoryLimit, string>> = {
   quota: 'quota',
 };
 
-/** There are no lines for a node of an earlier release, which does not report its memory. */
+/** There are no lines for an answer without `memory`. */
 export function memoryLines(
   nodeId: string,
   memory: Wire<MemoryStatus> | null | undefined,

@@ -57,8 +57,8 @@ export class Encodings {
       const isKnown = digest !== '' && digest === clientDigest;
       clientDigest = undefined;
       if (isKnown) return [noticeText({ id, cursor: digest })];
-      // A client of release 0.4.0 gives no `after`, and gets no cursor, because it would keep the
-      // cursor after the answer has changed.
+      // A caller that gives no `after` gets no cursor, because it might keep the cursor after the
+      // answer has changed.
       const cursor = after === undefined || digest === '' ? '' : `,"cursor":"${digest}"`;
       return [`data: {"id":${id},"value":`, json, `${cursor}}\n\n`];
     };

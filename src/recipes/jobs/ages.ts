@@ -1,5 +1,5 @@
 // Tracks how long the first ready job of a queue has waited. Jobs have no time in the replicated
-// state, whose format must stay that of earlier releases. So each replica keeps marks outside its
+// state, whose stored format must stay as it is. So each replica keeps marks outside its
 // state: samples of the queue's end position, each with its time. After a restore from a snapshot,
 // ages count from the moment at which the replica first looks at the queue.
 //

@@ -1,6 +1,6 @@
 // Stores the jobs of a queue and moves them between states. A job is delayed, ready, taken or
 // failed; a taken job lives in its lease. In version 1 of the recipes' state machine a job is only
-// ready or taken, and the state has the shape that earlier releases know. What version 2 adds is in
+// ready or taken, and the state keeps the shape of that version. What version 2 adds is in
 // the queue's `extension`. `log` (the log's time and timers) is undefined in version 1.
 //
 // The first ready jobs are in `queue.ready`, by position from `head` on. Those behind them are in

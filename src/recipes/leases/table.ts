@@ -47,7 +47,7 @@ export function checkLeaseLimit(state: State): void {
   if (state.leases.size >= limits.leasesMax) throw stateFull('leasesMax');
 }
 
-/** Identifies a lease. Callers of release 0.2.0 give no name; the HTTP server requires it. */
+/** Identifies a lease. Stored commands may have no name; the HTTP server requires it. */
 export interface LeaseId {
   readonly name?: string | undefined;
   readonly token: number;

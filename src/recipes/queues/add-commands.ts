@@ -1,5 +1,5 @@
-// The commands that add jobs. Only `push` exists in version 1, where it must do exactly what it did
-// in earlier releases.
+// The commands that add jobs. Only `push` exists in version 1, where it must replay stored logs
+// exactly as they ran.
 
 import * as v from 'valibot';
 import { addItem, type QueueScope } from '../jobs/store.ts';

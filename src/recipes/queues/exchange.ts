@@ -67,7 +67,7 @@ export interface WorkerExchange extends LeaseRequest, Retries {
   readonly unstarted?: number[] | undefined;
   /** How many jobs the worker can take. */
   readonly count: number;
-  /** The worker reads `heldBack` in the answer. Those of earlier releases do not. */
+  /** The worker reads `heldBack` in the answer. Stored commands may lack this field. */
   readonly knowsHeldBack?: boolean | undefined;
 }
 

@@ -1,5 +1,5 @@
 // The commands and queries of a queue, except those that have a file of their own beside this one.
-// Those that version 1 has must do there exactly what they did in earlier releases.
+// Those that version 1 has must replay its stored logs exactly as they ran.
 
 import { switched } from '../calls/version-check.ts';
 import { anError } from '../error-text.ts';
@@ -70,10 +70,7 @@ export const removeFailed: Operation<QueueName & { id: number }, boolean> = fail
   dropItem,
 );
 
-/**
- * Reports no ready jobs for a paused queue. Workers wait for this answer, so even those of releases
- * that know nothing of pausing stay idle.
- */
+/** Reports no ready jobs for a paused queue. Workers wait for this answer, so they stay idle. */
 export const size: Operation<QueueName, QueueSize> = operation(
   'queue.size',
   { name: aName },

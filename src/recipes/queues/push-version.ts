@@ -1,6 +1,6 @@
 // Chooses the command for a push, and batches pushes. A partition migrates ("switches") from
-// version 1 of the recipes' state machine to version 2 at the first command that needs it, and
-// earlier releases cannot read it from then on. So there are three commands:
+// version 1 of the recipes' state machine to version 2 at the first command that needs it. So
+// there are three commands:
 //
 // - `push`, of version 1, is used if it suffices.
 // - `add`, of version 2, is for a job with settings, or one for which version 1 has no room.

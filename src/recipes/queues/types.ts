@@ -161,10 +161,7 @@ export interface Queue<Value> {
   jobs(state: JobState, options?: FailedOptions): Promise<JobStatus<Value>[]>;
   /** The job with this id, or with this text as its `uniqueId`. Undefined once it is done. */
   find(id: number | string, options?: ReadOptions): Promise<JobStatus<Value> | undefined>;
-  /**
-   * Removes a job unless it is taken. Resolves with whether it did.
-   * @throws UPGRADE_NEEDED a member runs release 0.3.0 or an earlier one; so do the calls below
-   */
+  /** Removes a job unless it is taken. Resolves with whether it did. */
   cancel(id: number, options?: RecipeWriteOptions): Promise<boolean>;
   /** Makes a delayed job ready now. Resolves with whether there was such a job. */
   promote(id: number, options?: RecipeWriteOptions): Promise<boolean>;

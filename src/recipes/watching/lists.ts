@@ -82,7 +82,7 @@ export const pageReaders: {
 } = {
   queues: (context, request, options) => ask(context, queuePage, request, options),
   locks: (context, request, options) => ask(context, lockPage, request, options),
-  // Schedules are listed by older queries, which replicas of earlier releases answer too.
+  // Schedules have no query for a page: their names are listed, and each is then looked up.
   async schedules(context, request, options) {
     const { entries, next } = pageIn(await ask(context, names, {}, options), request);
     const methods = scheduleMethods(context);

@@ -222,9 +222,8 @@ function tracedThen(this: Marked, onValue: Callback, onError: Callback): Promise
   // callbacks.
   const looksLikeCombinator =
     typeof onValue === 'function' && typeof onError === 'function' && wasConstructorRead;
-  // In release 0.4.0, the promise of a step or wait took two more microtasks than others. That
-  // decides a race of settled promises, and stored runs must decide their races as they first did.
-  // So the delay is kept.
+  // The promise of a step or wait takes two more microtasks than others. That decides a race of
+  // settled promises, and stored runs must decide their races as they first did.
   const source = looksLikeCombinator && trace.kind === 'answer' ? plainThen(plainThen(this)) : this;
   // Transpiled `await` makes the same calls as a combinator, but only a combinator passes native
   // callbacks.

@@ -1,5 +1,5 @@
 // A query knows its caller wherever it runs, and callers share no answer that depends on it.
-// Slow: it has real nodes, a worker thread, reader processes and a node of release 0.5.0.
+// Slow: it has real nodes, a worker thread and reader processes.
 
 import assert from 'node:assert/strict';
 import { after, type TestContext, test } from 'node:test';

@@ -106,7 +106,7 @@ test('a long answer is left out for a client that names its digest, and only for
     return undefined;
   }
   await fill('long', 2_000);
-  assert.equal((await firstFor(undefined))?.cursor, undefined, 'none for a client of 0.4.0');
+  assert.equal((await firstFor(undefined))?.cursor, undefined, 'none for a caller without `after`');
   const cursor = (await firstFor(''))?.cursor;
   assert.deepEqual(await firstFor(cursor), { id: 0, cursor });
 

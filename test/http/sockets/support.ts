@@ -148,7 +148,7 @@ export interface CountingProxy {
   target: string;
   /** What it does with an upgrade. A function gets the connection. */
   upgrades: 'pass' | 'refuse' | 'hang' | ((...upgrade: never[]) => void);
-  /** It takes the offer of a socket out of answers, which then look like those of 0.4.0. */
+  /** It takes the offer of a socket out of answers, as a proxy may. */
   hidesOffer: boolean;
   requestCount: number;
   /** Requests whose answers have not ended. */

@@ -3,7 +3,7 @@
 import type { ClusterMember } from '../../../node/shared/api/node.ts';
 import type { MembershipChange } from '../../../ports/calls.ts';
 
-/** The answer of `GET /v1/members`. Nodes of an earlier release do not send the optional fields. */
+/** The answer of `GET /v1/members`. */
 export interface MembersJson {
   /** The node that answers. */
   readonly node?: string;

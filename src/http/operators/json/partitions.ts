@@ -40,7 +40,7 @@ export interface PartitionsJson {
     readonly target: number;
   })[];
   readonly nextPartition: number | Absent;
-  /** The node that answers, and its memory. An earlier release tells neither. */
+  /** The node that answers, and its memory. */
   readonly node?: string;
   readonly memory?: MemoryStatus;
   /** The state of the answering node; absent if the node is running. */

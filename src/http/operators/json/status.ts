@@ -3,7 +3,6 @@
 import type { BackupStatus } from '../../../node/shared/api/backup.ts';
 import type { MemoryStatus } from '../../../node/shared/api/memory.ts';
 
-/** Nodes of an earlier release do not send the optional fields. */
 export interface StatusJson {
   readonly node: string;
   readonly clusterId: string;

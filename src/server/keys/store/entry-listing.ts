@@ -8,7 +8,6 @@
 // answer replaces the first, so what a page has of one partition is from one moment.
 
 import { decode, encode } from '../../../base/codec.ts';
-import { isKommanderError, KommanderError } from '../../../base/errors.ts';
 import type { KommanderNode, PartitionId, ReadOptions } from '../../../index.ts';
 import { keyMapOf, movesMax, tooManyMovesError, visitRanges } from './key-partitions.ts';
 import {

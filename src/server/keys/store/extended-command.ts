@@ -1,7 +1,7 @@
 // Extended commands are those that version 2 of the key-value state machine has added. Their
-// encoding: format version (u8: 2), kind (u8), and the fields of that kind. Releases 0.1.0 and
-// 0.2.0 cannot apply them, so a partition accepts them only after its switch (the log entry at
-// which its replicas migrate to version 2). The first caller requests the switch.
+// encoding: format version (u8: 2), kind (u8), and the fields of that kind. A partition accepts
+// them only after its switch (the log entry at which its replicas migrate to version 2). The first
+// caller requests the switch.
 
 import { MalformedBytesError } from '../../../base/bytes.ts';
 import {

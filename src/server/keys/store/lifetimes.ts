@@ -152,7 +152,7 @@ export class Lifetimes {
     return leases;
   }
 
-  /** Empty if there are no records, so that such a partition has the digest of earlier releases. */
+  /** Empty if there are no records, so that such a partition has the digest of version 1. */
   digest(): Uint8Array | Promise<Uint8Array> {
     const { timeMs, leadMs } = this.time;
     return this.records.whenComplete(({ totals }) =>

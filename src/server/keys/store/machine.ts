@@ -185,7 +185,7 @@ export class KeyValueMachine implements StateMachine {
   /**
    * Tells the node the machine's versions and its next timer. `isOnDemand`: a partition moves to
    * version 2 only when a caller asks for it. A cluster that uses no extended command stays at
-   * version 1, which earlier releases read.
+   * version 1.
    */
   agenda(): Agenda {
     const version = this.#machineVersion;

@@ -117,10 +117,7 @@ const expiryCodec: Codec<Expiry | undefined> = {
 
 const storedCodec = record<StoredValue>({ index: whole, term: whole, value: block });
 
-/**
- * The expiry is appended only if the key has one. Earlier releases decode this answer too, but keys
- * that expire exist only once all nodes are upgraded.
- */
+/** The expiry is appended only if the key has one. */
 export const valueCodec: Codec<FoundValue | undefined> = optional({
   write(writer, found) {
     storedCodec.write(writer, found);

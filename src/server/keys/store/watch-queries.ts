@@ -66,7 +66,6 @@ export const watchQueryCodec: Codec<WatchQuery> = versioned(
   }),
 );
 
-/** Earlier releases know only `delete` and `put`, and never encounter `expiry`. */
 const changeKind = choice(['delete', 'put', 'expiry']);
 
 const changeCodec: Codec<Change> = {

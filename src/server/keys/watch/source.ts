@@ -12,7 +12,7 @@ import { setMaxListeners } from 'node:events';
 import { must } from '../../../base/assert.ts';
 import { countBefore } from '../../../base/binary-search.ts';
 import { decode, encode } from '../../../base/codec.ts';
-import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { isKommanderError } from '../../../base/errors.ts';
 import { nextTurn } from '../../../base/sleep.ts';
 import {
   type Clock,
