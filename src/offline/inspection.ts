@@ -205,6 +205,8 @@ function serviceText(step: LeaderStep): string {
   if (step.kind === 'orderFailedTimers') return 'keep failed timers in order from now on';
   if (step.kind === 'keepFailedTimers') return 'keep failed timers from now on';
   if (step.kind === 'guard') return 'keep the events of consumers from now on';
+  if (step.kind === 'confine')
+    return `run version ${step.version} with only its own entries of initial, and drop ${step.copies.length} copies`;
   if (step.kind === 'sweep') return 'trim the journal';
   if (step.kind === 'shed') return 'drop finished runs, because memory is full';
   if (step.kind === 'journal') return `run version ${step.version}, with an upgraded journal`;

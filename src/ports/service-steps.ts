@@ -2,7 +2,17 @@
 // due: timers to fire, or a switch (the migration to a later version). The leader then appends a
 // step, a log entry which every replica gives to `apply` like a command.
 
-import { type Codec, choice, decode, list, variant, versioned, whole } from '../base/codec.ts';
+import {
+  type Codec,
+  choice,
+  decode,
+  list,
+  record,
+  text,
+  variant,
+  versioned,
+  whole,
+} from '../base/codec.ts';
 import { keyRoutings } from '../base/node-limits.ts';
 import type { BuildFacts } from './builds.ts';
 
@@ -70,6 +80,10 @@ export interface Agenda {
   readonly _guardsConsumers?: boolean;
   /** Likewise, while its leader should append that step. */
   readonly _isGuardWanted?: boolean;
+  /** Only a state in memory that can be split has it, if `initial` has entries or once had. */
+  readonly _hasInitialEntries?: boolean;
+  /** Likewise, once it has applied the step `confine`. */
+  readonly _isConfined?: boolean;
   /** Only the workflows report this: the bytes that they can drop for a full memory, by rank. */
   readonly _sheddableBytes?: readonly number[];
   /** Only the library's machines report this, while there are later versions than the state's. */
@@ -120,10 +134,40 @@ export type LeaderStep =
    * 0.12.0 stops at this step.
    */
   | { readonly kind: 'guard' }
+  | ConfineStep
   /** Drops half of the data of this rank in `_sheddableBytes`, within `sheddingMs`. */
   | { readonly kind: 'shed'; readonly rank: number }
   /** A `fire` becomes this when some of its timers are skipped. See also `statementLimitStep`. */
   | { readonly kind: 'fireExcept'; readonly timers: readonly number[] };
+
+/** The keys that a partition owns. */
+export interface OwnKeys {
+  readonly fromHash: number;
+  readonly endHash: number;
+  readonly keyRouting: (typeof keyRoutings)[number];
+}
+
+/** An entry of `initial` in a partition that does not own its key. */
+export interface InitialCopy {
+  /** Its key, encoded. */
+  readonly id: string;
+  readonly digest: string;
+}
+
+/**
+ * Tells a state in memory its keys. A partition without a version begins as by `journal`, but only
+ * with the entries of these keys. One that is in `version` drops those of `copies` that still have
+ * their digest. 0.12.0 stops at this step.
+ */
+export interface ConfineStep {
+  readonly kind: 'confine';
+  readonly version: number;
+  readonly keys: OwnKeys;
+  readonly copies: readonly InitialCopy[];
+}
+
+/** The most `copies` of one step. */
+export const copiesMax = 256;
 
 /** The steps that change what happens to a timer that throws. Each includes the one before. */
 const keepingKinds = ['keepFailedTimers', 'orderFailedTimers'] as const;
@@ -183,6 +227,11 @@ export const serviceStepCodec: Codec<LeaderStep> = versioned(
     sweep: { keyRouting: choice(keyRoutings) },
     shed: { rank: whole },
     guard: {},
+    confine: {
+      version: whole,
+      keys: record<OwnKeys>({ fromHash: whole, endHash: whole, keyRouting: choice(keyRoutings) }),
+      copies: list(record<InitialCopy>({ id: text, digest: text }), copiesMax),
+    },
   }),
 );
 
@@ -196,5 +245,5 @@ export function serviceStepOf(entry: {
   if (entry.type !== serviceStepType) return undefined;
   const step = decode(serviceStepCodec, entry.data);
   if (!('version' in step)) return { kind: 'fire' };
-  return step.kind === 'journal' ? { ...step, kind: 'begin' } : step;
+  return { kind: step.kind === 'switch' ? 'switch' : 'begin', version: step.version };
 }

@@ -19,6 +19,7 @@ import { notesTopic } from '../../src/node/api/diagnosis/notes.ts';
 import { stateTopic } from '../../src/node/api/diagnosis/state-report.ts';
 import { nodeTopic, replicasTopic } from '../../src/node/api/diagnosis/topics.ts';
 import { lastEndpointsCodec } from '../../src/node/control/gossip/last-endpoints.ts';
+import { copiesTopic } from '../../src/node/control/partitions/copies-check.ts';
 import { machinesTopic } from '../../src/node/control/partitions/machine-calls.ts';
 import { stopNotesCodec } from '../../src/node/replays.ts';
 import { writeTopic } from '../../src/node/replica/calls/remote.ts';
@@ -38,6 +39,7 @@ import { holdsCodec } from '../../src/node/shared/formats/holds.ts';
 import { recoveredStoreCodec } from '../../src/node/shared/formats/recovered-store.ts';
 import { skipsCodec, stopsCodec } from '../../src/node/shared/formats/skips.ts';
 import { spacesCodec } from '../../src/node/shared/formats/spaces.ts';
+import { serviceStepCodec } from '../../src/ports/service-steps.ts';
 import {
   entriesCodec,
   leasesCodec,
@@ -282,6 +284,19 @@ export const mapDecoders: readonly Decoder[] = [
   ]),
   described('replica-reports', replicasTopic.response, [[sampleReplicaReport]]),
   described('map-command', mapCommandCodec, [...commands, ...machineCommands]),
+  described('service-step', serviceStepCodec, [
+    { kind: 'switch', version: 2 },
+    {
+      kind: 'confine',
+      version: 1,
+      keys: { fromHash: 0, endHash: 2 ** 31, keyRouting: 'prefix' },
+      copies: [{ id: 'sbank', digest: '0f' }],
+    },
+  ]),
+  described('copies-request', copiesTopic.request, [{ partitionId: 2, otherId: 1 }]),
+  described('copies-response', copiesTopic.response, [
+    { hasOthers: true, changedCount: 2, isPlain: false },
+  ]),
   described(
     'range-step',
     rangeStepCodec,

@@ -6,6 +6,7 @@ import { balanceTopics } from './balance/balancer.ts';
 import { receiverTopic } from './balance/moves.ts';
 import { newsTopic } from './gossip/receiving.ts';
 import { commitTopic, mapTopic, mapVersionTopic } from './map/map-commands.ts';
+import { copiesTopic } from './partitions/copies-check.ts';
 import { machinesTopic } from './partitions/machine-calls.ts';
 import {
   nextMachineTopic,
@@ -25,6 +26,7 @@ export const controlTopics: readonly Topic<unknown, unknown, Control>[] = [
   stepTopic,
   replicaTopic,
   splitObstacleTopic,
+  copiesTopic,
   nextMachineTopic,
   machinesTopic,
   clockTopic,

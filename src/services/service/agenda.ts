@@ -66,6 +66,8 @@ export function agendaOf(replica: Replica): Agenda {
     ...(!definition.builtIn && isSweepWanted(store, version) && { _isSweepWanted: true }),
     ...(header.guardsConsumers && { _guardsConsumers: true }),
     ...(isGuardWanted(header) && { _isGuardWanted: true }),
+    ...(store.hasInitialEntries && { _hasInitialEntries: true }),
+    ...(header.keys && { _isConfined: true }),
     ...(sheddableBytes && { _sheddableBytes: sheddableBytes }),
     ...(currentVersion &&
       currentVersion.number < newest.number && { _migrations: migrationsOf(replica) }),

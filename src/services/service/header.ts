@@ -4,7 +4,9 @@
 
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { advanceTime, type LogTime, lastStampMs } from '../../base/log-time.ts';
+import { keyRoutings } from '../../base/node-limits.ts';
 import type { Timestamp } from '../../ports/clock.ts';
+import type { OwnKeys } from '../../ports/service-steps.ts';
 import type { KeyRange } from '../../ports/state-machine.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import { timestampWallMs } from '../../time/timestamp.ts';
@@ -40,6 +42,8 @@ export interface Header extends LogTime {
   ordersFailedTimers?: true;
   /** Absent while a consumer without `whenFull` loses events, as up to feature generation 14. */
   guardsConsumers?: true;
+  /** The partition's range. Absent until the step `confine`, which most services never need. */
+  keys?: OwnKeys;
   /**
    * The id of the bundled (frozen) code that has applied the last entry. A merge clears it until
    * the next entry.
@@ -47,7 +51,7 @@ export interface Header extends LogTime {
   code?: { readonly version: number; readonly id: string };
 }
 
-export const formatMax = 5;
+export const formatMax = 6;
 
 /**
  * The format of a snapshot or database, so that releases with other rules for timers or for the
@@ -55,6 +59,7 @@ export const formatMax = 5;
  */
 export function formatOf(header: Header): number {
   const { keepsFailedTimers, ordersFailedTimers, guardsConsumers, marks } = header;
+  if (header.keys) return 6;
   if (guardsConsumers) return 5;
   if (marks.sweeps) return 4;
   if (ordersFailedTimers) return 3;
@@ -72,7 +77,16 @@ export function splitHeader(
 ): Header {
   const messages = header.messages && { messages: splitMessageMarks(header.messages, part) };
   const imports = header.imports && { imports: splitImportMarks(header.imports, part) };
-  return { ...header, marks: splitMarks(header.marks, part), ...messages, ...imports };
+  const keys = header.keys && { keys: splitKeys(header.keys, part.range, part.isRest) };
+  return { ...header, marks: splitMarks(header.marks, part), ...messages, ...imports, ...keys };
+}
+
+/** A split takes one end of a range. The range of a merge lies beside it, and takes nothing. */
+function splitKeys(keys: OwnKeys, { fromHash, endHash }: KeyRange, isRest: boolean): OwnKeys {
+  if (!isRest) return { ...keys, fromHash, endHash };
+  return fromHash <= keys.fromHash
+    ? { ...keys, fromHash: Math.min(Math.max(keys.fromHash, endHash), keys.endHash) }
+    : { ...keys, endHash: Math.min(keys.endHash, fromHash) };
 }
 
 export interface Merge {
@@ -109,6 +123,11 @@ export function mergedHeader(
   const keepsFailedTimers = target.keepsFailedTimers ?? source.keepsFailedTimers;
   const ordersFailedTimers = target.ordersFailedTimers ?? source.ordersFailedTimers;
   const guardsConsumers = target.guardsConsumers ?? source.guardsConsumers;
+  const keys = target.keys && {
+    ...target.keys,
+    fromHash: Math.min(target.keys.fromHash, merge.range.fromHash),
+    endHash: Math.max(target.keys.endHash, merge.range.endHash),
+  };
   const marks = mergedMarks(target.marks, source.marks, merge);
   return {
     header: {
@@ -120,6 +139,7 @@ export function mergedHeader(
       ...(keepsFailedTimers && { keepsFailedTimers }),
       ...(ordersFailedTimers && { ordersFailedTimers }),
       ...(guardsConsumers && { guardsConsumers }),
+      ...(keys && { keys }),
     },
     delaysMs: [time.timeMs - targetTime.timeMs, time.timeMs - sourceTime.timeMs],
   };
@@ -131,6 +151,11 @@ function timeAt({ timeMs, leadMs }: LogTime, wallMs: number): LogTime {
   return time;
 }
 
+function isOwnKeys(value: unknown): boolean {
+  const { fromHash, endHash, keyRouting } = Object(value) as OwnKeys;
+  return [fromHash, endHash].every(Number.isSafeInteger) && keyRoutings.includes(keyRouting);
+}
+
 /** @throws MalformedBytesError */
 export function checkedHeader(value: unknown): Header {
   const header = value as Header | undefined;
@@ -138,6 +163,7 @@ export function checkedHeader(value: unknown): Header {
     isMarks(header?.marks) &&
     (header.messages === undefined || isMessageMarks(header.messages)) &&
     (header.imports === undefined || isImportMarks(header.imports)) &&
+    (header.keys === undefined || isOwnKeys(header.keys)) &&
     [header?.version, header?.timeMs, header?.leadMs].every(Number.isSafeInteger)
   )
     return header;

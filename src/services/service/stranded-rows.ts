@@ -3,8 +3,8 @@
 // and decides whether a migration has stranded any. Nothing here changes the outcome of an entry,
 // so that earlier logs replay as they ran.
 //
-// The entries of an initial state in memory do not count. Every partition begins with a copy of
-// them, so the owner of their key has them too. In SQLite, a table with keys begins empty.
+// An unchanged copy of an entry of `initial` does not count: it holds no data, and the leader drops
+// it (`memory/initial-entries.ts`). In SQLite, a table with keys begins empty.
 
 import { assert } from '../../base/assert.ts';
 import { hashEnd } from '../../cluster/hash-ranges.ts';
@@ -24,8 +24,8 @@ export function isPartial(range: KeyRange | undefined): range is KeyRange {
   return range !== undefined && range.endHash - range.fromHash < hashEnd;
 }
 
-/** Lists the rows of a service's initial state. It is called only if some row is out of range. */
-export type InitialRows = () => Iterable<readonly [table: string, key: string]>;
+/** Lists the rows that are as `initial` has made them. Called only if a row is out of range. */
+type InitialRows = () => Iterable<readonly [table: string, key: string]>;
 
 /** The stranded rows among those that it is given. */
 export class StrandedTally {
@@ -81,11 +81,8 @@ export class StrandedTally {
  */
 export function reportDeleted(
   { observe, partitionId }: Pick<Instance<object>, 'observe' | 'partitionId'>,
-  deletedCount: number,
-  initialRows: InitialRows = () => [],
+  count: number,
 ): void {
-  // Of the two copies of each initial row, one is left.
-  const count = deletedCount > 0 ? deletedCount - [...initialRows()].length : 0;
   if (count <= 0) return;
   const advice =
     'The merge has deleted rows that lay in a partition which did not own their keys. A backup from before the merge has them.';

@@ -23,6 +23,8 @@ export interface Version {
   readonly former?: Version;
   /** The commands whose timers the migration to this version cancels. */
   readonly cancelled?: readonly string[];
+  /** What `memory/initial-entries.ts` has found out about `initial`, for all partitions. */
+  initialEntries?: object;
 }
 
 /**

@@ -26,6 +26,7 @@ import {
   ledPartition,
   missingForRanges,
   partitionOf,
+  protectFromCopies,
   recoverableRangeVersion,
 } from '../../replica/index.ts';
 import type { WaitLimits } from '../../shared/index.ts';
@@ -59,6 +60,7 @@ export const stepTopic: Topic<RangeStep, void, Control> = {
     if (missing !== '')
       throw partitionBusy(partition.id, `the state machine of its leader lacks ${missing}`);
     if (step.kind === 'merge') await awaitSource(control, step);
+    await protectFromCopies(control.replicas, step);
     // A step must wait for a snapshot that is being written. Waiting before the step is appended
     // keeps writes from queueing behind it.
     await control.replicas.partitions.get(step.targetId)?.snapshots.pendingSnapshot;

@@ -9,7 +9,7 @@ import type { CommittedEntry, StateMachine } from '../../../ports/state-machine.
 import type { CommandContext, Operation } from '../../../services/commands/operations.ts';
 import type { AnyDefinition } from '../../../services/definition.ts';
 import { defineMachine } from '../../../services/machine.ts';
-import { mapsOf } from '../../../services/memory/keyed.ts';
+import { keyedRows, mapsOf, watchReads } from '../../../services/memory/keyed.ts';
 import { Refused } from '../../../services/service/context.ts';
 import { callType } from '../../../services/service/formats.ts';
 import { timestampAt } from '../../../time/timestamp.ts';
@@ -75,7 +75,8 @@ export async function findLateRefusal(
 }
 
 /**
- * @returns the mistake of the first command of a `keyed` service that changes another key's entry
+ * @returns the mistake of the first command of a `keyed` service that changes another key's entry,
+ * or reads one that `initial` has
  */
 export async function findForeignChange(
   definition: AnyDefinition,
@@ -83,13 +84,19 @@ export async function findForeignChange(
 ): Promise<string | undefined> {
   if (definition.commands === undefined || definition.keyed !== true) return undefined;
   const runCounts = new Map<string, number>();
+  const initialKeys = new Set(keyedRows(definition.initial()).map(([, key]) => key));
   let mistake: string | undefined;
   await applyWatched(definition, entries(), ({ name, state, key }) => {
     const count = runCounts.get(name) ?? 0;
     runCounts.set(name, count + 1);
     if (count >= copiesMax) return undefined;
     const before = new Map(structuredClone(mapsOf(state as object)));
+    let readKey: string | undefined;
+    const stopWatching = watchReads(state as object, (each) => {
+      if (each !== key && initialKeys.has(each)) readKey ??= each;
+    });
     const returned = () => {
+      stopWatching();
       for (const [field, after] of structuredClone(mapsOf(state as object))) {
         const old = before.get(field) ?? new Map<string, unknown>();
         const other = [...old.keys(), ...after.keys()].find(
@@ -98,8 +105,10 @@ export async function findForeignChange(
         if (other === undefined) continue;
         mistake ??= `the command "${name}" has the key "${key}", but changes the entry "${other}" of ${field || 'the state'}\n  After a split, that entry may be in another partition, and the change would be lost. Keep data that changes together under one key.`;
       }
+      if (readKey === undefined) return;
+      mistake ??= `the command "${name}" has the key "${key}", but reads the entry "${readKey}" of initial\n  Only the partition of that key has the entry. Keep a constant in the code, or pass it in the input.`;
     };
-    return { returned };
+    return { returned, threw: stopWatching };
   });
   return mistake;
 }

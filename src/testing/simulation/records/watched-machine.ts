@@ -393,6 +393,7 @@ function forwardedMembers(machine: StateMachine): Partial<StateMachine> {
     ...(machine.stateOutline && { stateOutline: machine.stateOutline.bind(machine) }),
     ...(machine.agenda && { agenda: machine.agenda.bind(machine) }),
     ...(machine.tryVersion && { tryVersion: machine.tryVersion.bind(machine) }),
+    ...(machine._foreignEntries && { _foreignEntries: machine._foreignEntries.bind(machine) }),
     ...(machine._strandedRows && { _strandedRows: machine._strandedRows.bind(machine) }),
     ...(machine.memoryUse && { memoryUse: machine.memoryUse.bind(machine) }),
     ...(machine.freesMemory && { freesMemory: machine.freesMemory.bind(machine) }),

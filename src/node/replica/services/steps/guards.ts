@@ -8,14 +8,17 @@
 
 import { isKommanderError } from '../../../../base/errors.ts';
 import { partitionBusy, partitionRefused } from '../../../../cluster/map-commands.ts';
+import type { RangeStep } from '../../../../cluster/map-format.ts';
 import { membersRefused } from '../../../../cluster/member-plan.ts';
 import type { NodeId } from '../../../../ports/transport.ts';
 import type { PartitionId } from '../../../../ports/wal.ts';
-import { callPeer, poll } from '../../../peers/index.ts';
+import { callPeer, checkEntryFeature, poll } from '../../../peers/index.ts';
 import type { WaitLimits } from '../../../shared/index.ts';
+import { findForeignEntries, rangeInMap } from '../../ranges/foreign-entries.ts';
 import { lackText, planSwitch, type Survey } from '../../service-versions/switch-plan.ts';
 import type { Replicas } from '../../state/context.ts';
 import { dryRunTopic } from './dry-runs.ts';
+import { submitConfine } from './initial-entries.ts';
 import { surveyVersions } from './survey.ts';
 
 /** The nodes that are to get a replica or a vote in a partition. */
@@ -120,6 +123,34 @@ export async function checkMergeVersions(
   });
   if (!hasPassed)
     throw partitionBusy(targetId, 'the migration for the merge is still in its dry run');
+}
+
+/**
+ * Called by the leader that is to append a `seal` or `merge`. A target that has applied `confine`
+ * keeps its own entries whatever the source has. So a merge that needs this gives its target that
+ * step, or waits until it can. That covers merges that have begun without a check.
+ *
+ * @throws PARTITION_BUSY, UPGRADE_NEEDED; as `submitStep`
+ */
+export async function protectFromCopies(replicas: Replicas, step: RangeStep): Promise<void> {
+  const [source, target] = [step.sourceId, step.targetId].map((id) => replicas.partitions.get(id));
+  if (source?.versionState === undefined || target?.versionState === undefined) return;
+  const [from, to] = [source.versionState.facts, target.versionState.facts];
+  if (step.kind === 'split' || source === target || to.isPlain) return;
+  if (!from._hasInitialEntries && !to._hasInitialEntries && !from._isConfined) return;
+  // A merge leaves out the state of a partition without a version, and so its initial entries.
+  const changed = step.kind === 'seal' ? source : target;
+  if (changed.versionState?.facts.version === 0)
+    throw partitionBusy(changed.id, 'it has not got its initial state yet');
+  if (step.kind === 'merge' && to._isConfined) return;
+  const range = rangeInMap(replicas, target.id);
+  const { entries } = await findForeignEntries(replicas, source);
+  // The merge migrates the side with the earlier version, which may give it copies.
+  const isMigrating = from.version !== to.version && from.version > 0 && to.version > 0;
+  if (!from._isConfined && !isMigrating && !entries.some(({ key }) => range?.has(key))) return;
+  // Writes to the source wait from its seal on, so it is better to wait before that.
+  if (step.kind === 'seal') checkEntryFeature(replicas.peers, 'ownEntries');
+  else await submitConfine(replicas, target, await findForeignEntries(replicas, target), []);
 }
 
 function falseIfUnavailable(error: unknown): false {

@@ -141,6 +141,8 @@ export interface VersionState {
    * which term. `bytes` is undefined if the outcome of that step is unknown.
    */
   statementLimit?: { readonly term: Term; readonly bytes: number | undefined };
+  /** When this node, as the leader, has last dropped the copies of the entries of `initial`. */
+  withoutCopies?: { readonly version: number; readonly rangeVersion: number };
   /** Whether the entry `begin`, which sets the first version, is queued or not applied yet. */
   isBeginning: boolean;
   /** Until this tick, a caller is assumed to wait for a switch. */
