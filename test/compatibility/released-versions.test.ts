@@ -1,6 +1,6 @@
 // What was released keeps working: its exports are still there, and a cluster of the first release
-// is replaced node by node. The releases come from the history of the repository.
-// Slow: it loads every release, and starts clusters of processes.
+// is upgraded with all nodes stopped. The releases come from the history of the repository.
+// Slow: it loads other releases, and starts clusters of processes.
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
@@ -11,7 +11,7 @@ import { test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { createClient } from '../../src/client/with-recipes.ts';
 import { assertKeys, writeKeys } from '../server/support.ts';
-import { entryFile, runCommand } from '../support/command-line.ts';
+import { runCommand } from '../support/command-line.ts';
 import { type NodeProcess, serveProcess } from '../support/node-process.ts';
 import { root } from '../support/pages.ts';
 import { freePorts } from '../support/ports.ts';
@@ -19,7 +19,7 @@ import { allReady } from '../support/ready.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { onlyInSoak } from '../support/test-size.ts';
 import { until } from '../support/until.ts';
-import { checkOut, releases } from './upgrades/releases.ts';
+import { checkOut, lastRelease } from './upgrades/releases.ts';
 
 /** Of the released clusters. */
 const nodeIds = ['a', 'b', 'c'];
@@ -32,8 +32,7 @@ test(
   'every entry of the last release still has all exports that it does not deprecate',
   onlyInSoak,
   async (t) => {
-    const last = [...releases.keys()].at(-1);
-    const released = path.join(checkOut(temporaryDirectory(t), last), '../../..');
+    const released = path.join(checkOut(temporaryDirectory(t), lastRelease), '../../..');
     const [before, now] = [await exportsIn(released), await exportsIn(root)];
     const aliases = pathToFileURL(path.join(released, 'src/deprecated.ts')).href;
     const deprecated = Object.keys((await import(aliases)) as object).map((name) => `. ${name}`);
@@ -45,7 +44,7 @@ test(
   },
 );
 
-test('joins, removals and splits are refused while a node of a release without them runs, and work after the last upgrade', {
+test('a node stays out of a cluster of the first release, which works after all its nodes are replaced', {
   ...limits,
   ...onlyInSoak,
 }, async (t) => {
@@ -55,7 +54,6 @@ test('joins, removals and splits are refused while a node of a release without t
     for (const node of started) await node[Symbol.asyncDispose]();
     await rm(directory, { recursive: true });
   });
-  // The nodes of the first release cannot join or leave.
   const released = checkOut(directory, '98b10a7');
   const endpoints = (await freePorts(8)).map((port) => `127.0.0.1:${port}`);
   const members = nodeIds.map((id, at) => `${id}=${endpoints[at]}`).join();
@@ -76,38 +74,17 @@ test('joins, removals and splits are refused while a node of a release without t
   const nodes = nodeIds.map((nodeId) => start(nodeId, listed, released));
   await allReady(nodes);
 
-  for (const [at, nodeId] of nodeIds.entries()) {
-    // The first node is upgraded first, and the third one last.
-    for (const asked of [0, 2]) {
-      const removal = await runCommand([
-        'members',
-        'remove',
-        'b',
-        '--http',
-        `${nodes[asked]?.url}`,
-      ]);
-      assert.equal(removal.code, 1, removal.stdout);
-      assert.match(removal.stderr, /earlier version.*upgrade/);
-      const split = await runCommand([
-        'partitions',
-        'split',
-        '1',
-        '--http',
-        `${nodes[asked]?.url}`,
-      ]);
-      assert.equal(split.code, 1, split.stdout);
-      assert.match(split.stderr, /earlier version.*upgrade/);
-      const refused = start('d', joining(asked));
-      await until('d is refused', () => refused.hasEnded && /^kommander: /m.test(refused.stderr));
-      assert.match(refused.stderr, /^kommander: .*earlier (version|release).*upgrade/m);
-    }
-    for (const node of nodes) await assertClientServed(node, `client-${nodeId}-${node.nodeId}`);
-    await writeKeys(nodes[at], `before-${nodeId}`, 20);
-    await succeed(['backup', '--out', path.join(directory, `backup-${nodeId}`)], nodes[0]);
-    assert.equal(await nodes[at]?.end('SIGTERM'), 0);
-    nodes[at] = start(nodeId, listed);
-    await allReady(nodes);
-  }
+  await writeKeys(nodes[0], 'before', 20);
+  const backup = path.join(directory, 'backup');
+  const backingUp = [released, 'backup', '--out', backup, '--http', `${nodes[0]?.url}`];
+  assert.equal(spawnSync(process.execPath, backingUp, { env: {} }).status, 0);
+  assert.equal(await nodes[2]?.end('SIGTERM'), 0);
+  const early = start('c', listed);
+  await until('c says what to do', () => /too old.*stop all nodes/.test(early.stderr));
+  await writeKeys(nodes[0], 'beside', 20);
+  for (const node of started) await node[Symbol.asyncDispose]();
+  for (const [at, nodeId] of nodeIds.entries()) nodes[at] = start(nodeId, listed);
+  await allReady(nodes);
 
   await createClient({ urls: nodes.map(({ url }) => url) }).put('k', '', { idempotencyKey: 'k' });
   await succeed(['partitions', 'split', '1'], nodes[0]);
@@ -117,43 +94,19 @@ test('joins, removals and splits are refused while a node of a release without t
   await succeed(['members', 'remove', 'b'], d);
   await until('b exits', () => nodes[1]?.child.exitCode === 0);
   await writeKeys(d, 'after', 20);
-  for (const nodeId of nodeIds) await assertKeys(d, `before-${nodeId}`, 20);
+  for (const prefix of ['before', 'beside']) await assertKeys(d, prefix, 20);
 
-  // The first backup was made by the release, and the last one by this version. Each restores
-  // that of the other.
-  for (const [name, entry] of [
-    ['a', entryFile],
-    ['c', released],
-  ] as const) {
-    for (const node of started) await node[Symbol.asyncDispose]();
-    const [data, backup] = [path.join(directory, name), path.join(directory, `backup-${name}`)];
-    await rm(data, { recursive: true });
-    const alone = ['--members', `${name}=${endpoints[0]}`];
-    const store = ['--node-id', name, '--data', data, '--wal', 'segment'];
-    const restoring = [entry, 'restore', '--from', backup, ...store, ...alone];
-    const { status, stderr } = spawnSync(process.execPath, restoring, {
-      env: {},
-      encoding: 'utf8',
-    });
-    assert.equal(status, 0, stderr);
-    const node = start(name, [...alone, '--partitions', `${partitions}`], entry);
-    await allReady([node]);
-    await assertKeys(node, `before-${name}`, 20);
-  }
+  for (const node of started) await node[Symbol.asyncDispose]();
+  const data = path.join(directory, 'a');
+  await rm(data, { recursive: true });
+  const alone = ['--members', `a=${endpoints[0]}`];
+  const store = ['--node-id', 'a', '--data', data, '--wal', 'segment'];
+  const { code, stderr } = await runCommand(['restore', '--from', backup, ...store, ...alone]);
+  assert.equal(code, 0, stderr);
+  const node = start('a', [...alone, '--partitions', `${partitions}`]);
+  await allReady([node]);
+  await assertKeys(node, 'before', 20);
 });
-
-/** In a cluster that has a node without idempotency keys. */
-async function assertClientServed({ url }: NodeProcess, key: string): Promise<void> {
-  const client = createClient({ urls: [url] });
-  await assert.rejects(client.put(key, '', { idempotencyKey: key }), { code: 'UPGRADE_NEEDED' });
-  const { index } = await client.put(key, '', { ifIndex: 0 });
-  assert.equal((await client.get(key, { consistency: 'lease' }))?.index, index);
-  assert.equal(
-    (await client.get(key, { consistency: 'bounded', maxStalenessMs: 0 }))?.index,
-    index,
-  );
-  assert.equal((await client.list({ prefix: key }).next()).value?.index, index);
-}
 
 async function succeed(command: readonly string[], node: NodeProcess | undefined): Promise<void> {
   const { code, stderr } = await runCommand([...command, '--url', `${node?.url}`]);

@@ -115,9 +115,9 @@ export const premiseBugs: readonly SeededBug[] = [
   },
   {
     id: 'outage-is-an-absence',
-    says: 'A node believes the absences that a peer without the option voters has counted.',
+    says: 'A node without the option voters tells the absences that it has counted.',
     ...foundBy('test/node/membership/standbys.test.ts'),
-    places: [{ function: 'learnAbsences', change: { condition: 'never', at: 3 } }],
+    places: [{ function: 'absencesOf', change: { only: 'right', of: '||', at: 2 } }],
   },
   {
     id: 'batches-outrun-the-cleaner',

@@ -394,23 +394,19 @@ test('a voter that an administrator removes is replaced by a standby (slow)', as
   await cluster.reach('bcd/', 'b');
 });
 
-for (const isEarlierRelease of [false, true]) {
-  test(`an outage is no absence, whatever a node without the option has seen${isEarlierRelease ? ' and says' : ''} (slow)`, async () => {
-    const options = { voters: 3, removeAfterMs: 30 * electionMs };
-    const own = { a: options, b: options, c: options, d: options };
-    await using cluster = await standbyCluster({ partitions: 1, settings: {} }, own);
-    await cluster.launch('d');
-    await cluster.launch('e', { joinAs: 'learner' });
-    const handler = cluster.seat('e').layers?.peers.topicHandlers.get('absences') ?? assert.fail();
-    if (isEarlierRelease)
-      Object.assign(handler, { answer: () => [{ replicaId: 3, absentMs: 40 * electionMs }] });
-    for (const nodeId of 'abcd') await cluster.crash(nodeId);
-    await cluster.run(40 * electionMs);
-    if (!isEarlierRelease) assert.deepEqual(handler.answer(undefined, 'a', undefined), []);
-    await cluster.drive(Promise.all(['a', 'b'].map((nodeId) => cluster.begin(nodeId, options))));
-    await cluster.start('d');
-    await cluster.run(15 * electionMs);
-    assert.equal(rosterOf(cluster), 'a b c d e');
-    await cluster.until(() => rosterOf(cluster) === 'a b d e', 'c is removed in the end', 10_000);
-  });
-}
+test('an outage is no absence, whatever a node without the option has seen (slow)', async () => {
+  const options = { voters: 3, removeAfterMs: 30 * electionMs };
+  const own = { a: options, b: options, c: options, d: options };
+  await using cluster = await standbyCluster({ partitions: 1, settings: {} }, own);
+  await cluster.launch('d');
+  await cluster.launch('e', { joinAs: 'learner' });
+  const handler = cluster.seat('e').layers?.peers.topicHandlers.get('absences') ?? assert.fail();
+  for (const nodeId of 'abcd') await cluster.crash(nodeId);
+  await cluster.run(40 * electionMs);
+  assert.deepEqual(handler.answer(undefined, 'a', undefined), []);
+  await cluster.drive(Promise.all(['a', 'b'].map((nodeId) => cluster.begin(nodeId, options))));
+  await cluster.start('d');
+  await cluster.run(15 * electionMs);
+  assert.equal(rosterOf(cluster), 'a b c d e');
+  await cluster.until(() => rosterOf(cluster) === 'a b d e', 'c is removed in the end', 10_000);
+});

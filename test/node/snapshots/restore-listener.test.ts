@@ -9,7 +9,6 @@ import { type KommanderNode, type NodeOptions, openNode } from '../../../src/ind
 import { usualCheckpoint } from '../../../src/node/shared/index.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import { type NodeCluster, nodeCluster } from '../../support/node-cluster.ts';
-import { linkPackages, unpackCommit } from '../../support/release-files.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 import { until } from '../../support/until.ts';
 
@@ -184,30 +183,18 @@ test('a node in a worker thread keeps the log for its listener too', async (t) =
   assert.equal(statusOf(node).log.keptBy.reason, 'restoreListener');
 });
 
-test('a stored checkpoint without a maker counts as automatic only beyond the default limits', async (t) => {
-  const directory = temporaryDirectory(t);
-  unpackCommit('df12ee8', directory);
-  linkPackages('df12ee8', directory);
-  const released = (await import(`${directory}/src/index.ts`)) as { openNode: typeof openNode };
-  const options = { data: `${directory}/data`, logger() {} };
-  let index: number;
-  {
-    // This release writes the first format of a checkpoint.
-    await using old = await released.openNode({ ...options, trailingEntries: 1_000_000 });
-    await old.waitForLeader(1, patient);
-    old.retain(1, 1, 'the test');
-    ({ index } = await old.checkpoint(1, patient));
-    for (let done = 0; done < dueCount; done++) await old.replicate(1, 'put', data, patient);
-    await old.checkpoint(1, patient);
-  }
-  const warnings: string[] = [];
-  await using node = await openNode({
-    ...options,
-    ...listening,
-    trailingEntries: 0,
-    logger: ({ level, name }) => void (level === 'warn' && warnings.push(name)),
-  });
-  await node.read(1, patient);
-  assert.ok(warnings.includes('checkpoint-ignored'));
-  assert.equal(statusOf(node).log.checkpointIndex, index);
+test('a checkpoint without a maker counts as automatic only beyond the default limits', async () => {
+  await using cluster = logOnly(2);
+  // A leader with a machine writes its checkpoints in the first format, which names no maker.
+  const stateMachine = (): StateMachine => ({ apply() {}, *snapshot() {}, restore() {} });
+  await cluster.drive(
+    Promise.all([cluster.begin('a', { stateMachine }), cluster.begin('b', listening)]),
+  );
+  await cluster.makeLeader('a');
+  const baseOf = (): number => statusOf(cluster.node('b')).log.checkpointIndex;
+  const { index } = await cluster.drive(cluster.node('a').checkpoint(1));
+  await cluster.until(() => baseOf() === index, 'a short log is compacted');
+  await write(cluster);
+  assert.ok(cluster.seat('b').observed.some(({ name }) => name === 'checkpoint-ignored'));
+  assert.equal(baseOf(), index);
 });

@@ -30,13 +30,16 @@ export const absencesTopic: Topic<void, readonly Absence[], Control> = {
   isReadOnly: true,
   request: nothing,
   response: list(record<Absence>({ replicaId: whole, absentMs: whole }), memberCountMax),
-  answer: (control) =>
-    [...control.peers.replicaIds].flatMap(([nodeId, replicaId]) => {
-      const isKnown = wasHeard(control, nodeId) || control.standbys.absentSinceTicks.has(replicaId);
-      if (control.settings.voters === undefined || (isYoung(control) && !isKnown)) return [];
-      return { replicaId, absentMs: absentTicks(control, nodeId) * control.settings.tickMs };
-    }),
+  answer: absencesOf,
 };
+
+function absencesOf(control: Control): Absence[] {
+  return [...control.peers.replicaIds].flatMap(([nodeId, replicaId]) => {
+    const isKnown = wasHeard(control, nodeId) || control.standbys.absentSinceTicks.has(replicaId);
+    if (control.settings.voters === undefined || (isYoung(control) && !isKnown)) return [];
+    return { replicaId, absentMs: absentTicks(control, nodeId) * control.settings.tickMs };
+  });
+}
 
 /**
  * After a start, asks each peer once which members were absent before. The shortest absence counts,
