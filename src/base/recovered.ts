@@ -1,5 +1,5 @@
-// The refusal of a node whose cluster was replaced after the loss of a quorum. The error has a code
-// that all releases know, so that every release shows its message.
+// The refusal of a node whose cluster was replaced after the loss of a quorum. Its code is one
+// that every node knows, so that even one too old to take part shows the message.
 
 import { isKommanderError, KommanderError } from './errors.ts';
 

@@ -116,7 +116,7 @@ function memoryView({ findings }: ClusterOverview, report: NodeReport): Template
 }
 
 function absenceText({ absence, silentMs }: NodeOverview): string {
-  if (absence === 'earlier-release') return 'It runs an earlier release, which sends no report.';
+  if (absence === 'earlier-release') return 'Its release is too old, so it is cut off.';
   if (absence === 'no-answer') return 'It is connected, but did not answer in time.';
   return silentMs < 1_000 ? 'No contact.' : `No contact for ${formatAge(silentMs)}.`;
 }

@@ -4,8 +4,13 @@
 import { notesOf } from '../../base/error-notes.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { portAdvice } from '../../base/http-errors.ts';
-import { ownGeneration, releaseVersion } from '../../base/release.ts';
-import { durationText } from '../../base/wording.ts';
+import {
+  oldestGeneration,
+  ownGeneration,
+  releaseVersion,
+  tooOldAdvice,
+} from '../../base/release.ts';
+import { durationText, listed } from '../../base/wording.ts';
 import type { Address, Reply } from '../../offline/index.ts';
 import type { ServeOptions } from '../../server/options/serve.ts';
 import { isIdList } from '../../server/options/values.ts';
@@ -37,18 +42,26 @@ export function withoutFormerMembers(replies: readonly Reply[]): readonly Reply[
 export function judgeReplies(options: ServeOptions, replies: readonly Reply[]): Check[] {
   const clocks: PeerClock[] = [];
   const releases: NodeRelease[] = [[options.nodeId, releaseText(releaseVersion, ownGeneration)]];
+  const tooOldIds: string[] = [];
   for (const { answer, askedAtMs, tookMs } of replies) {
     if (isKommanderError(answer) || answer.nodeId === options.nodeId) continue;
     const { nodeId: peer, about } = answer;
-    releases.push([peer, about && releaseText(about.release, about.generation)]);
+    releases.push([peer, releaseText(about.release, about.generation)]);
+    if (about.generation < oldestGeneration) tooOldIds.push(peer);
     const errorMs = tookMs / 2;
-    if (about) clocks.push({ peer, aheadMs: about.wallMs - askedAtMs - errorMs, errorMs });
+    clocks.push({ peer, aheadMs: about.wallMs - askedAtMs - errorMs, errorMs });
   }
   const hasMajority = 2 * releases.length > replies.length + 1;
   return [
     ...replies.map((reply) => judgeReply(options, reply, hasMajority)),
     judgeClocks(clocks),
-    judgeVersions(releases),
+    tooOldIds.length === 0
+      ? judgeVersions(releases)
+      : failed(
+          'versions',
+          `the release of ${listed(tooOldIds)} is too old to work beside ${releaseVersion}`,
+          `${tooOldAdvice}.`,
+        ),
   ];
 }
 

@@ -1,5 +1,5 @@
-// Formats the output of `kommander upgrade`. A generation is the set of releases that have the same
-// features. `wayBack` says how far the cluster can still be downgraded.
+// Formats the output of `kommander upgrade`. A generation is the number of a release.
+// `wayBack` says how far the cluster can still be downgraded.
 
 import { durationText } from '../../base/wording.ts';
 import type {

@@ -28,7 +28,7 @@ export interface ImportsJson {
   readonly ranges: readonly ImportRange[];
 }
 
-/** @throws REQUEST_REFUSED there is no such table; UPGRADE_NEEDED, and as a read */
+/** @throws REQUEST_REFUSED there is no such table; and as a read */
 export async function describeImports(served: Served, context: HttpContext): Promise<HttpAnswer> {
   const asked = await optionsOf(context, { service: someText, table: someText });
   const { signal } = asked;

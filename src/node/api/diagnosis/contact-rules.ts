@@ -8,11 +8,11 @@
 // - the network between two nodes, if a peer does not answer one node but another reaches it;
 // - otherwise the peer.
 
-import { oldestGeneration, releaseVersion } from '../../../base/release.ts';
+import { oldestGeneration, releaseVersion, tooOldAdvice } from '../../../base/release.ts';
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, emptiedFinding, few, listed } from '../../../base/wording.ts';
 import type { NodeId } from '../../../ports/transport.ts';
-import { causeOfFailure, type FailureCause, failureText, tooOldAdvice } from '../../peers/index.ts';
+import { causeOfFailure, type FailureCause, failureText } from '../../peers/index.ts';
 import type { ConnectionReport, Finding, NodeReport } from '../../shared/index.ts';
 import { expiredFinding, findingCauses, otherDirectoryFinding } from '../../shared/index.ts';
 import type { Facts } from './facts.ts';

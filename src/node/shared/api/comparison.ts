@@ -19,8 +19,8 @@ export interface ComparisonMethods {
    * that only the replaced state had is lost. The replica keeps its log and its vote. Any node
    * accepts the call. `timeoutMs` defaults to 600_000.
    *
-   * @throws INVALID_ARGUMENT, UNKNOWN_NODE, UNKNOWN_PARTITION, NO_REPLICA, NOT_OFFERED,
-   *   UPGRADE_NEEDED nothing was changed
+   * @throws INVALID_ARGUMENT, UNKNOWN_NODE, UNKNOWN_PARTITION, NO_REPLICA, NOT_OFFERED nothing was
+   *   changed
    * @throws PARTITION_BUSY, PARTITION_MOVED, PEER_UNAVAILABLE, DISK_FULL, ABORTED call again
    */
   rebuild(partitionId: PartitionId, options: RebuildOptions): Promise<Comparison>;

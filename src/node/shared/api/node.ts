@@ -334,8 +334,8 @@ export interface KommanderNode
    *   PROPOSAL_LOST, PARTITION_MOVED nothing was written; retry
    * @throws PROPOSAL_TIMEOUT, OUTCOME_UNKNOWN, ABORTED the write may still commit: use `retry` or
    *   `idempotencyKey`
-   * @throws SESSION_EXPIRED, IDEMPOTENCY_KEY_REUSED, TOO_MANY_SESSIONS, RESULT_UNAVAILABLE,
-   * UPGRADE_NEEDED only with `retry` or `idempotencyKey`
+   * @throws SESSION_EXPIRED, IDEMPOTENCY_KEY_REUSED, TOO_MANY_SESSIONS, RESULT_UNAVAILABLE only
+   *   with `retry` or `idempotencyKey`
    * @throws INVALID_ARGUMENT, ENTRY_TOO_LARGE, RESERVED_TYPE, UNKNOWN_PARTITION nothing was
    *   written; correct the call
    * @throws NODE_CLOSED, REPLICA_STOPPED, APPLY_FAILED, WAL_FAILED, NODE_WIPED, NODE_REPLACED this
