@@ -30,6 +30,7 @@ function beginningOfSnapshot(): Frame {
 
 test('a stopped replica receives no snapshots and ends the current transfer', async () => {
   const { host } = await layersOf({ nodeId: 'c' });
+  connect(host, 'a');
   const partition = partitionOf(host.replicas, 1);
   stopPartition(host.replicas, partition, new Error('a rule was broken'));
   let isWoken = false;

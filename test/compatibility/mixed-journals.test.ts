@@ -1,5 +1,5 @@
-// Nodes of the last release and of today keep equal journals side by side, although a consumer fails
-// and the journal is full. Consumers are guarded by default only when the last node is upgraded.
+// Nodes of the last release and of today keep equal journals side by side, although a consumer
+// fails and the journal is full. Consumers are guarded by default once the last node is upgraded.
 // Slow: it loads a second release.
 
 import assert from 'node:assert/strict';

@@ -1,5 +1,5 @@
-// Replicas of this version and of the last release stay equal through splits and merges, during each
-// of which a process is killed.
+// Replicas of this version and of the last release stay equal through splits and merges, during
+// each of which a process is killed.
 // Slow: it loads a release from the history of the repository, and runs three processes.
 
 import assert from 'node:assert/strict';

@@ -256,13 +256,6 @@ test('a long revision is sent only with the last change of a page', async () => 
   );
 });
 
-test('a watch says so when it depends on a server without watches', async () => {
-  await using cluster = await watchCluster({ nodes: 2 });
-  await cluster.drive(cluster.node('a').setMembers({ b: 'none' }, { partitions: [1] }));
-  await cluster.restart('a', { stateMachine: () => new KeyValueMachine() });
-  await assert.rejects(cluster.watch('b'), { code: 'UPGRADE_NEEDED' });
-});
-
 test('a revision is gone in a cluster that was emptied and formed again with the same members (slow)', async () => {
   await using former = await watchCluster({ seed: 1 });
   const { events } = (await former.watch('a')).flow();

@@ -64,9 +64,13 @@ export async function layersOf(given: Partial<NodeOptions> = {}): Promise<IdleNo
 }
 
 /** Makes a member a connected peer that takes calls. */
-export function connect({ peers }: Layers, peer: NodeId): void {
+export function connect({ peers, cluster }: Layers, peer: NodeId): void {
   const release = { generation: ownGeneration, holdGeneration: ownGeneration };
   tryNoteConnected(peers, peer);
   const record = must(peers.table.get(peer), 'only a member is connected');
+  const replicaId = must(peers.replicaIds.get(peer), 'a member has an id');
+  const nonce = cluster.genesis.admissions.get(peer)?.nonce ?? `directory of ${peer}`;
+  cluster.genesis.admissions.set(peer, { nonce, replicaId });
+  record.gossipedDirectory = { startId: undefined, nonce };
   record.gossipedVersions = { ...release, rosterVersion: 0, mapVersion: 0 };
 }

@@ -2,6 +2,7 @@
 // command of version 2 triggers that migration, so a call that would have no effect in version 1
 // checks first.
 
+import { isKommanderError } from '../library.ts';
 import { aName, type Operation, operation } from '../operation.ts';
 import {
   ask,
@@ -40,4 +41,10 @@ export async function sendIfSwitched<Fields extends { readonly name: string }>(
     (await ask(context, switched, { name: fields.name }, limits)) &&
     (await send(context, command, fields, datedOptions))
   );
+}
+
+/** For a query that tries a command. It refuses an invalid one, and the write then says why. */
+export function falseIfRefused(error: unknown): false {
+  if (isKommanderError(error, 'REQUEST_REFUSED')) return false;
+  throw error;
 }

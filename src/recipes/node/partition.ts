@@ -22,6 +22,7 @@ import {
   waitedMsOf,
 } from '../calls/context.ts';
 import { isUrgent } from '../calls/urgent-commands.ts';
+import { falseIfRefused } from '../calls/version-check.ts';
 import { momentOf } from '../leases/moments.ts';
 import { jsonTextOf, type OperationCall, type Version } from '../operation.ts';
 import type { State } from '../state.ts';
@@ -111,10 +112,7 @@ export function linkOf(
         { kind: idle.kind, call: copy } as OperationCall,
         remainingLimits(),
       );
-      const noOp = await asking.catch((error: unknown) => {
-        // The query refuses an invalid command. The write then says why.
-        if (!isKommanderError(error, 'REQUEST_REFUSED')) throw error;
-      });
+      const noOp = await asking.catch(falseIfRefused);
       if (noOp) return (noOp as { readonly result: unknown }).result;
     }
     await node.requireVersion(partition.partitionId, version, remainingLimits());

@@ -186,3 +186,29 @@ test('a new node neither proposes nor accepts a cluster with a founder that is t
   assert.match(String(present.status === 'rejected' && present.reason), advice);
   assert.equal(old.status, 'rejected');
 });
+
+test('a new node that has met such members founds no cluster when they stop', async () => {
+  await using cluster = await beside('abc');
+  const options = { ...through(cluster, 'a'), joinTimeoutMs: 20 * electionMs, bootstrapExpect: 1 };
+  const opening = cluster.begin('d', options);
+  await cluster.run(electionMs);
+  for (const nodeId of 'abc') await cluster.close(nodeId);
+  await assert.rejects(cluster.drive(opening), { message: /no member of a cluster has answered/ });
+});
+
+test('a peer gets only gossip until its own has shown its release', async () => {
+  await using cluster = await beside('');
+  await cluster.crash('b');
+  const kinds = new Set<string>();
+  cluster.network.dropWhen(({ from, frame }) => {
+    if (from === 'a') for (const { kind } of frame.items) kinds.add(kind);
+    return from === 'c' && frame.items.some(({ kind }) => kind === 'genesis');
+  });
+  await cluster.crash('a');
+  kinds.clear();
+  await cluster.open('a');
+  await cluster.run(5 * electionMs);
+  assert.deepEqual([...kinds], ['genesis']);
+  cluster.network.dropWhen(() => false);
+  await put(cluster);
+});

@@ -125,7 +125,7 @@ export interface Facts {
   readonly reports: readonly NodeReport[];
   /** The members that should have reported and have not. Empty if no peer was to be asked. */
   readonly missingReports: ReadonlyMap<NodeId, Absence>;
-  /** The connected members that are cut off for the age of their releases, with their generations. */
+  /** The connected members whose releases are too old, with their generations. */
   readonly tooOldPeers?: ReadonlyMap<NodeId, number>;
   /**
    * The partitions that were asked about, each with the reports of its replicas. Followers that are

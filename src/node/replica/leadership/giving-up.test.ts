@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { layersOf } from '../../../../test/support/layers.ts';
+import { connect, layersOf } from '../../../../test/support/layers.ts';
 import { Lane } from '../../../ports/transport.ts';
 import { Role } from '../../../raft/types.ts';
 import type { Partition } from '../state/partition.ts';
@@ -25,6 +25,7 @@ test('a leader whose disk fails asks a voter that is a node, not the former numb
   };
   const partition = { id: 1, raft, quiescence: {}, stopError: undefined } as unknown as Partition;
   const { host, sent } = await layersOf();
+  connect(host, 'c');
   host.replicas.partitions.clear();
   host.replicas.partitions.set(1, partition);
   host.peers.nodeIds.delete(2);

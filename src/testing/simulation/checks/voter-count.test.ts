@@ -23,7 +23,7 @@ const votersOf = (...voters: number[]): ConfState => ({
 /** `a` leads partition 0, and `c` votes in partition 1. */
 function stage(phase = 'joiningAsVoter') {
   const time = { nowMs: 100_000, monotonicMs: () => time.nowMs };
-  const peer = { isConnected: true, gossipedVersions: { generation: 6 } };
+  const peer = { isConnected: true, gossipedVersions: { generation: 15 } };
   const raft = { role: Role.leader as Role };
   const calls = new Map<number, object>();
   const layers = {
