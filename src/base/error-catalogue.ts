@@ -78,7 +78,10 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   UNKNOWN_TICKET: permanentMayHaveCommitted,
   /** The partition has too many open tickets. Commit or roll back some of them. */
   TOO_MANY_TICKETS: transient,
-  /** A member may run a release without this feature. Upgrade, start or remove `details.peer`. */
+  /**
+   * A member may lack this feature or machine, or has `holdGeneration`; at a join, its release is
+   * too old. Upgrade, start or remove `details.peer`.
+   */
   UPGRADE_NEEDED: transient,
   /**
    * No quorum confirmed the read in time, or this node is behind. Try again. With `details.query`,
