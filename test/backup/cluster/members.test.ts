@@ -87,7 +87,6 @@ test('a member that has not told its period is reported ten minutes after it has
   await cluster.open('a');
   await cluster.run(600_000);
   const joining = cluster.begin('b', { join: [cluster.seat('a').endpoint], joinAs: 'none' });
-  // It stays silent, as an earlier release does.
   await cluster.drive(joining);
   cluster.seat('b').layers?.peers.topicHandlers.delete(surveyTopic.name);
   await cluster.run(590_000);
@@ -117,15 +116,6 @@ test('repairs are not sent again to members that know them, but every change is'
   await cluster.run(10_000);
   assert.ok(store.objects.size > size, 'the base is replaced');
   await cluster.restart('c', settingsFor(store, { keep: '30d' }));
-  await cluster.run(10_000);
-  assert.equal(backupOf(cluster, 'b')?.keep, '30 days');
-});
-
-test('a member whose release knows no digest of the survey still tells its changes', async () => {
-  const store = memoryStore();
-  await using cluster = await repaired(store);
-  await cluster.restart('c', settingsFor(store, { keep: '30d' }));
-  cluster.seat('c').layers?.peers.topicHandlers.delete('backup-survey-digest');
   await cluster.run(10_000);
   assert.equal(backupOf(cluster, 'b')?.keep, '30 days');
 });

@@ -90,7 +90,7 @@ test('a call waits for a silent leader that nobody replaces, and is sent once', 
   assert.deepEqual([await cluster.drive(count), queryCount], [1, 1]);
 });
 
-test('leaders are found among nodes of a release without surveys', async () => {
+test('leaders are found although no node answers the survey', async () => {
   await using cluster = await placedCluster();
   for (const { layers } of cluster.seats.values()) layers?.peers.topicHandlers.delete('holdings');
   for (const nodeId of cluster.nodeIds)

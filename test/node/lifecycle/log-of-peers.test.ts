@@ -83,16 +83,6 @@ test('a node that has failed does not announce a graceful stop', async () => {
   assert.deepEqual(lossesAt(cluster, 'b'), [['warn', { peer: 'c' }]]);
 });
 
-test('a peer whose release lacks the announcement ignores it', async () => {
-  await using cluster = await runningCluster();
-  assert.ok(cluster.seat('b').layers?.peers.topicHandlers.delete('stopping'));
-  await cluster.close('c');
-  await cluster.run(electionMs);
-  const warnings = (nodeId: string): string[] =>
-    cluster.seat(nodeId).observed.flatMap(({ level, name }) => (level === 'warn' ? [name] : []));
-  assert.deepEqual([warnings('b'), warnings('c')], [['peer-disconnected'], []]);
-});
-
 for (const makeTransport of [socketTransport, grpcTransport, restTransport]) {
   test(`a node with nothing to finish still announces its stop over ${makeTransport.name} (slow)`, async (t) => {
     const [first, second] = await freePorts(2);

@@ -14,17 +14,11 @@ function inside(cluster: NodeCluster, nodeId: string): Layers {
   return must(cluster.seat(nodeId).layers, 'the node was opened');
 }
 
-for (const member of ['of this release', 'of an earlier release', 'that cannot answer']) {
+for (const member of ['that answers', 'that cannot answer']) {
   test(`changes reach a member ${member} that hears only one follower`, async () => {
     await using cluster = nodeCluster({ nodes: 7, firstMembers: 6 });
     await cluster.openAll();
     await cluster.makeLeader('a', 0);
-    if (member === 'of an earlier release') {
-      // It neither answers nor sends news.
-      const { peers } = inside(cluster, 'f');
-      peers.topicHandlers.delete('news');
-      peers.callCounts.gossip = Infinity;
-    }
     const isMute = member === 'that cannot answer';
     let wholeVersion = 0;
     cluster.network.dropWhen(({ from, to, frame }) => {
@@ -36,7 +30,7 @@ for (const member of ['of this release', 'of an earlier release', 'that cannot a
     await cluster.drive(cluster.node('a').createPartition());
     await cluster.run(3 * electionMs);
     assert.equal(rosterOf(cluster, 'f'), 'a b c d e f g');
-    assert.equal(wholeVersion > 0, member !== 'of this release');
+    assert.equal(wholeVersion > 0, isMute);
     if (!isMute)
       assert.deepEqual(cluster.node('f').partitionMap(), cluster.node('a').partitionMap());
   });

@@ -6,8 +6,6 @@ import { test } from 'node:test';
 import { sleep } from '../../../src/base/sleep.ts';
 import { command, defineMachine, query, type StateMachine } from '../../../src/index.ts';
 import { strandedReportsMax } from '../../../src/node/api/diagnosis/stranded-rules.ts';
-import { peerUnavailableError, unknownCallReason } from '../../../src/node/peers/calls.ts';
-import { strandedTopic } from '../../../src/node/replica/index.ts';
 import { versionsTopic } from '../../../src/node/replica/services/steps/survey.ts';
 import { type Database, sqlite } from '../../../src/sqlite/index.ts';
 import { electionMs, type NodeCluster, nodeCluster } from '../../support/node-cluster.ts';
@@ -219,25 +217,6 @@ test('a merge waits for a long count, while writes continue (slow)', async () =>
     );
   assert.match((await cluster.driveFailure(merging)).message, /1 row of the state/);
   assert.equal(countCount, 1);
-});
-
-test('if the leader has an earlier release, another voter counts, and if all have, none (slow)', async (t) => {
-  const earlierIds = new Set(['c']);
-  const answer = Reflect.get(strandedTopic, 'answer');
-  t.mock.method(strandedTopic, 'answer', (...given: Parameters<typeof answer>) => {
-    const { nodeId } = given[0].settings;
-    if (earlierIds.has(nodeId)) throw peerUnavailableError(nodeId, unknownCallReason, false);
-    return answer(...given);
-  });
-  const first = versionAfter(inMemory);
-  const second = versionAfter(inMemory, first, { migrate: inMemory.migrations.copy });
-  await using cluster = await filled(first, 2);
-  await deploy(cluster, unchecked(second));
-  for (const partitionId of [1, 2]) await cluster.makeLeader('c', partitionId);
-  const refusal = await cluster.driveFailure(cluster.node('a').mergePartitions(1, 2));
-  assert.equal(refusal.code, 'PARTITION_REFUSED');
-  earlierIds.add('a').add('b');
-  await cluster.drive(cluster.node('a').mergePartitions(1, 2));
 });
 
 test('explain names a bounded number of partitions and tables, and rests between counts (slow)', async () => {
