@@ -307,7 +307,7 @@ export const workflowBugs: readonly SeededBug[] = [
     profile: 'calm',
     model: 'workflows',
     seed: 2,
-    places: [{ function: 'followersIn', change: { replace: '<=', by: '>=' } }],
+    places: [{ function: 'followersIn', change: { condition: 'always', at: 9 } }],
   },
   {
     id: 'outdated-signal-is-taken',

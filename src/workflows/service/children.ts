@@ -9,6 +9,7 @@
 // A pinned child is exempt from retention limits, because its parent may still undo it.
 
 import { kommanderProblem } from '../problems.ts';
+import { hasRule } from './earlier/rules.ts';
 import { keyBaseFrom } from './key-base.ts';
 import {
   answerParent,
@@ -38,9 +39,10 @@ export function startChild(turn: Turn, request: ChildStart): void {
   if (existing !== undefined) remove(turn, existing);
   const run = newRun(turn, request);
   run.parent = request.parent;
-  // From version 3 on, a child's idempotency keys are deterministic (`key-base.ts`).
-  if (turn.version > 2) run.keyBase = keyBaseFrom(`${run.key} ${request.retryCount ?? 0}`);
-  if (turn.version > 4 && request.holdingAncestors) run.holdingAncestors = request.holdingAncestors;
+  if (hasRule(turn.version, 'derivesKeys'))
+    run.keyBase = keyBaseFrom(`${run.key} ${request.retryCount ?? 0}`);
+  if (hasRule(turn.version, 'tracksHoldingAncestors') && request.holdingAncestors)
+    run.holdingAncestors = request.holdingAncestors;
   if (request.hasUndo) run.isPinned = true;
   setStatus(turn, run, 'ready');
 }
@@ -86,7 +88,7 @@ function resumeChild(turn: Turn, run: Run, request: ChildStart): void {
   // The child is still undoing its steps. `isToGoOn` makes `endOrResume` retry it afterwards.
   run.isToGoOn = true;
   run.isRetryForced = force;
-  if (turn.version > 2) run.followsUndone = followsUndone;
+  if (hasRule(turn.version, 'checksFollowers')) run.followsUndone = followsUndone;
 }
 
 /**

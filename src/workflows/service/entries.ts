@@ -100,8 +100,7 @@ export interface Entry extends Change {
   readonly atMs: number;
   /**
    * The function need not ask for this entry. It comes after something that a retry has removed, so
-   * the function may take another way now. Notes have this flag too, so that workers of release
-   * 0.4.0 skip them.
+   * the function may take another way now. Notes are stored with this flag too.
    */
   readonly isOptional?: boolean;
 }

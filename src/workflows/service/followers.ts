@@ -4,6 +4,7 @@
 // file finds the followers: whatever came after an undone step in the run's history. Nothing here
 // guesses whether a follower really relies on that step: only the order counts.
 
+import { hasRule } from './earlier/rules.ts';
 import {
   type Entry,
   isEffectNote,
@@ -102,8 +103,8 @@ export function followersIn(
   );
   const beginMs = run.history.filter(isOutcome)[waitThreshold.round - 1]?.atMs ?? 0;
   for (const unread of waitThreshold.round < Infinity ? (run.signals ?? []) : []) {
-    if (version > 3 && (unread.atMs || Infinity) < beginMs) continue;
-    const isKept = version <= 3 || awaited.has(unread.name);
+    if (hasRule(version, 'ignoresStraySignals') && (unread.atMs || Infinity) < beginMs) continue;
+    const isKept = !hasRule(version, 'ignoresStraySignals') || awaited.has(unread.name);
     const keptEffect = isKept ? `the unread signal "${unread.name}"` : undefined;
     followers.push({ name: '', undoneStep: waitThreshold.after, keptEffect, unread });
   }

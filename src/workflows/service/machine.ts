@@ -4,6 +4,7 @@
 import { command, defineMachine, query, type Refusal } from '../../index.ts';
 import { markBuffers } from '../buffers.ts';
 import { abandon, release, startChild, undoChild } from './children.ts';
+import { hasRule } from './earlier/rules.ts';
 import { healthOf } from './health.ts';
 import { type Forcible, inputs, type Retry, version3Inputs } from './inputs.ts';
 import type { Entering, Leaving } from './messages.ts';
@@ -58,7 +59,7 @@ const sheddingTag: object = {
 };
 
 function commandsOf(version: number) {
-  const versionInputs = version === 2 ? inputs : version3Inputs;
+  const versionInputs = hasRule(version, 'hasVersion3Inputs') ? version3Inputs : inputs;
 
   function inShard<Input, Result>(
     work: (turn: Turn, input: Input) => Result,
@@ -88,8 +89,8 @@ function commandsOf(version: number) {
   const ofVersion4 = { relist: command(inputs.relist, inShard(relist)) };
   const ofVersion6 = { shed: command({ key: ({ key }: Shedding) => key }, inShard(shed)) };
   const commands = {
-    ...((version > 3 ? ofVersion4 : {}) as typeof ofVersion4),
-    ...((version > 5 ? ofVersion6 : {}) as typeof ofVersion6),
+    ...((hasRule(version, 'reportsUnlistedSignals') ? ofVersion4 : {}) as typeof ofVersion4),
+    ...((hasRule(version, 'shedsRuns') ? ofVersion6 : {}) as typeof ofVersion6),
     start: command(inputs.start, withValues(start)),
     signal: command(inputs.signal, withRun(signal)),
     signalOnce: command(inputs.signalOnce, withRun(signalOnce)),
@@ -129,7 +130,7 @@ function definitionOf(version: number) {
   return {
     ...releaseTag,
     ...recoveryTag,
-    ...(version > 5 && sheddingTag),
+    ...(hasRule(version, 'shedsRuns') && sheddingTag),
     name: serviceName,
     version,
     initial: (): State => new Map(),

@@ -4,6 +4,7 @@
 // of concurrency. A request carries the `Address` of the wait that is to get the answer.
 
 import { kommanderProblem, type Problem, problemOf } from '../problems.ts';
+import { hasRule } from './earlier/rules.ts';
 import { type Change, type Entry, isStop, isUndo } from './entries.ts';
 import { remainingEffectsOf, worstReasonOf } from './remaining-effects.ts';
 import { firstKeptOf, obstacleToRetry } from './retry-history.ts';
@@ -131,7 +132,9 @@ function sendToChild(turn: Turn, run: Run, wait: Entry, parent: Address): void {
   const hasRun = notes.some(({ kind }) => kind === 'lost');
   const retries = notes.filter(({ kind }) => kind === 'reached');
   const holding = [...(run.holdingAncestors ?? []), ...(run.place === undefined ? [] : [run.key])];
-  const holdingAncestors = turn.version > 4 ? holding.slice(-limits.holdingAncestorsMax) : [];
+  const holdingAncestors = hasRule(turn.version, 'tracksHoldingAncestors')
+    ? holding.slice(-limits.holdingAncestorsMax)
+    : [];
   sendToWorkflowService(turn, 'startChild', keyOf(child), {
     ...child,
     parent,
@@ -230,8 +233,12 @@ function outcomeOfStopped({ version }: Turn, run: Run, isAnswerToUndo: boolean):
   const left = worstReasonOf(remainingEffectsOf(run));
   const obstacle = obstacleToRetry(run, { version });
   const hasUndone = run.history.some((entry) => isUndo(entry.name) || entry.hasUndone);
-  // From version 3 of the service on, the parent also gets what it needs to judge its own retry.
-  const forRetry = version > 2 && { obstacle, kept: firstKeptOf(run, version), hasUndone };
+  // The parent also gets what it needs to judge its own retry.
+  const forRetry = hasRule(version, 'checksFollowers') && {
+    obstacle,
+    kept: firstKeptOf(run, version),
+    hasUndone,
+  };
   // A child is undone by cancelling it, so for an undo this status means success.
   if (isAnswerToUndo && run.status === 'cancelled') return { state: 'done', left, ...forRetry };
   const { workflow, id } = nameOf(run.key);

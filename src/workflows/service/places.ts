@@ -1,6 +1,7 @@
 // The concurrency limits of workflows, as FIFO semaphores. A place is one permit. Each limit has a
 // name, which the code also calls `place`, and is kept in the shard of that name.
 
+import { hasRule } from './earlier/rules.ts';
 import { type Entering, type Leaving, sendAnswer } from './messages.ts';
 import { type Address, type AnyShard, limits, type Turn } from './state.ts';
 
@@ -19,7 +20,12 @@ export function requestPlace(turn: Turn, { place, limit, from, holdingAncestors 
   if (semaphore.holders.has(from.run)) sendAnswer(turn, { ...from, state: 'done' });
   else semaphore.queue.set(from.run, from);
   grantPlaces(turn, place);
-  if (turn.version <= 4 || holdingAncestors === undefined || !semaphore.queue.has(from.run)) return;
+  if (
+    !hasRule(turn.version, 'tracksHoldingAncestors') ||
+    holdingAncestors === undefined ||
+    !semaphore.queue.has(from.run)
+  )
+    return;
   shard.queuedChildren ??= new Map();
   const children = shard.queuedChildren.get(place) ?? new Map<string, readonly string[]>();
   shard.queuedChildren.set(place, children.set(from.run, holdingAncestors));

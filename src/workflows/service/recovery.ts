@@ -11,6 +11,7 @@
 //
 // The same command runs after a restore, which has lost all that came after its recovery point.
 
+import { hasRule } from './earlier/rules.ts';
 import type { Entry } from './entries.ts';
 import { type Leaving, sendToWorkflowService } from './messages.ts';
 import { statusOf, unpackRun } from './packed-runs.ts';
@@ -33,7 +34,7 @@ export interface Recovered {
  */
 export function recovered(turn: Turn, { hasLostWrites, isRestore }: Recovered): void {
   const { shard } = turn;
-  if (isRestore && turn.version > 4) return flagRestored(turn);
+  if (isRestore && hasRule(turn.version, 'flagsRestoredRuns')) return flagRestored(turn);
   const isInDoubt = ({ kind, dueMs }: Entry): boolean =>
     kind === 'call' || (hasLostWrites && dueMs === undefined);
   for (const [key, storedRun] of shard.runs) {

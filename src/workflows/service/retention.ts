@@ -4,9 +4,11 @@
 // a third list. While a node's memory is full, the first two lists are shortened early (`shed`).
 
 import { assert, must } from '../../base/assert.ts';
+import { keepAsBefore } from './earlier/retention.ts';
+import { hasRule } from './earlier/rules.ts';
 import { idLimits, noIds, rememberId } from './ids.ts';
 import { isUnsettled } from './remaining-effects.ts';
-import { indexedRun } from './shard-runs.ts';
+import { indexedRun, oldestOf } from './shard-runs.ts';
 import {
   isEnd,
   limits,
@@ -46,25 +48,11 @@ export function keep(turn: Turn, run: Run): void {
   indexUnsettled(turn.shard, run);
   if (run.isPinned) return;
   const list = listFor(turn.shard, run);
-  if (turn.version <= 5) return keepAsBefore(turn, run, list);
+  if (!hasRule(turn.version, 'setsRunsAside')) return keepAsBefore(turn, run, list, evict);
   const { keptCountMax: countMax, keptSizeMax: sizeMax } = limits;
   // Nobody retries a completed run, so only one that could not be kept at all gets more room.
   const exemptSize = run.status === 'failed' ? 0 : sizeMax;
   append(turn, run, { list, countMax, sizeMax, exemptSize, displace: evictOrSetAside });
-}
-
-/**
- * Up to version 5, an oversized run (one that alone exceeds the size limit) evicts no others, and
- * stays only until the next run ends.
- */
-function keepAsBefore(turn: Turn, run: Run, list: RetainedRuns): void {
-  if (list.size > limits.keptSizeMax)
-    evict(turn, indexedRun(turn.shard, must([...list.keys].at(-1), 'a run has that size')));
-  list.keys.add(run.key);
-  list.size += run.size;
-  const sizeMax = limits.keptSizeMax + (run.size > limits.keptSizeMax ? run.size : 0);
-  while (list.keys.size > limits.keptCountMax || list.size > sizeMax)
-    evict(turn, oldestOf(turn.shard, list));
 }
 
 /**
@@ -88,10 +76,6 @@ function append(turn: Turn, run: Run, bounded: BoundedList): void {
   }
   while (list.keys.size > countMax || isTooLarge()) displace(turn, oldestOf(shard, list));
   assert(list.keys.has(run.key), 'the newest run stays, so that its caller can ask for it');
-}
-
-function oldestOf(shard: Shard, { keys: [oldest] }: RetainedRuns): Run {
-  return indexedRun(shard, must(oldest, 'the limits have room for one run'));
 }
 
 /** Of equal runs it takes the newest, which stays longest, so that a search is rarely needed. */

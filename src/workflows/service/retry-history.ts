@@ -4,10 +4,11 @@
 // unsafe. If an undo has failed, the retry only repeats that undo.
 
 import { assert } from '../../base/assert.ts';
+import { unlistedReactionsIn } from './earlier/reactions.ts';
+import { hasRule } from './earlier/rules.ts';
 import {
   type Change,
   type Entry,
-  hasEffect,
   isEffectNote,
   isFinal,
   isStop,
@@ -54,8 +55,7 @@ export function obstacleToRetry(run: Run, circumstances: RetryCircumstances): st
   const child = history.find(({ name, obstacle }) => obstacle !== undefined && dropped.has(name));
   if (child !== undefined)
     return `its child "${stepOf(child.name)}" cannot be retried: ${child.obstacle}`;
-  // Only from version 3 on does the service check what has followed an undone step.
-  if (circumstances.version <= 2) return undefined;
+  if (!hasRule(circumstances.version, 'checksFollowers')) return undefined;
   const kept = followersIn(run, dropped, circumstances).find(
     ({ keptEffect }) => keptEffect !== undefined,
   );
@@ -88,7 +88,7 @@ export function rewind(run: Run, circumstances: RetryCircumstances, timeMs: numb
   if (run.isStopping) return dropEntries(run, ({ name }) => failedUndos.has(name));
   const dropped = droppedIn(run.history);
   const followers =
-    circumstances.version > 2 && !circumstances.isForced
+    hasRule(circumstances.version, 'checksFollowers') && !circumstances.isForced
       ? followersIn(run, dropped, circumstances)
       : [];
   if (circumstances.isForced) acceptOutdatedSignals(run);
@@ -113,10 +113,11 @@ export function rewind(run: Run, circumstances: RetryCircumstances, timeMs: numb
     run.history.push({ ...note, atMs: timeMs, isOptional: true });
     run.size += note.size;
   };
-  if (circumstances.version > 2)
+  if (hasRule(circumstances.version, 'notesReached'))
     for (const note of reachedNotesOf(run, { dropped, children, followers })) addNote(note);
   // Guards trust the kept entries only if there is such a note, because version 2 left none.
-  if (circumstances.version > 3 && dropped.size === 0) addNote(noteOf('reached', ''));
+  if (hasRule(circumstances.version, 'notesEveryRetry') && dropped.size === 0)
+    addNote(noteOf('reached', ''));
   for (const name of dropped) {
     const account = accounts.get(name);
     if (account === undefined) continue;
@@ -132,7 +133,7 @@ export function rewind(run: Run, circumstances: RetryCircumstances, timeMs: numb
     // unknown) keeps it on record. When it began is no longer known either. `since: 0` dates it to
     // the start of the history, so that a later retry counts every signal as its follower.
     const mayHaveCausedSignals =
-      circumstances.version > 2 && account.hasUndo && !children.has(name);
+      hasRule(circumstances.version, 'checksFollowers') && account.hasUndo && !children.has(name);
     addNote({
       ...noteOf('lost', name, account.hasUndo),
       ...(mayHaveCausedSignals && { since: 0 }),
@@ -206,25 +207,12 @@ function droppedIn(history: readonly Entry[]): Set<string> {
 
 /**
  * The names of what the function has done in response to the outcomes that a retry replaces, such
- * as a refund in a `catch`. The worker lists them in the entry of the failure. A worker of release
- * 0.4.0 does not; then every effect counts that lies between the failed step and the failure of the
- * run.
+ * as a refund in a `catch`. The worker lists them in the entry of the failure.
  */
 function reactionsToFailureIn(history: readonly Entry[]): string[] {
   const stopAt = history.findIndex(isStop);
   const { value, target }: Partial<Change> = history[stopAt] ?? {};
-  if (Array.isArray(value)) return value.map(String);
-  if (target === undefined) return [];
-  const failedAt = history.findLastIndex(({ name }) => name === target);
-  const earlier = new Set(history.slice(0, failedAt + 1).map(({ name }) => name));
-  const accounts = accountsOf(history);
-  const later = history
-    .slice(failedAt + 1, stopAt)
-    .filter((entry) => hasEffect(entry) && !earlier.has(entry.name));
-  return [...new Set(later.map(({ name }) => name))].filter((name) => {
-    const account = accounts.get(name);
-    return account !== undefined && reasonOf(account, false) !== undefined;
-  });
+  return Array.isArray(value) ? value.map(String) : unlistedReactionsIn(history, stopAt, target);
 }
 
 /**

@@ -2,6 +2,7 @@
 // runs.
 
 import type { Refusal } from '../../index.ts';
+import { hasRule } from './earlier/rules.ts';
 import { hasEffect, isStop, noteOf, sizeOf } from './entries.ts';
 import { forgetId, recalledId } from './ids.ts';
 import type { Forcible, Retry, Start } from './inputs.ts';
@@ -160,8 +161,7 @@ function retryOrSettle(
   // retry, an administrator says that the run is right to wait, which only clears the flag.
   if (run.status !== 'failed') return lineOf(turn.shard, run).doubted?.delete(run.key) === true;
   const { version } = turn;
-  // From version 3 of the service on, a child whose ancestors have all completed is retried alone.
-  const isDetachedFromParent = version > 2 && hasParentCompleted === true;
+  const isDetachedFromParent = hasRule(version, 'retriesChildAlone') && hasParentCompleted === true;
   const refusalOf = isDetachedFromParent ? obstacleToRetry : refusalOfRetry;
   const obstacle = force ? undefined : refusalOf(run, { version });
   if (obstacle !== undefined) return turn.context.refuse('RETRY_UNSAFE', obstacle);
@@ -177,7 +177,7 @@ export function refusalOfRetry(
 ): string | undefined {
   if (run.parent === undefined || hasFailedUndos(run)) return obstacleToRetry(run, how);
   // Its parent has seen the failure, and may have undone the work that the child was a part of.
-  return how.version > 2
+  return hasRule(how.version, 'retriesChildAlone')
     ? `it is a child of the run ${run.parent.run}, which may have undone what this run belongs to. If this run's error has failed that run, retry that run instead`
     : `it is a child of the run ${run.parent.run}, which no longer waits for it; a retry of that run resumes this one`;
 }
@@ -188,7 +188,8 @@ export function resume(turn: Turn, run: Run, how: Omit<RetryCircumstances, 'vers
   const hasOwnError = stop?.kind === 'failure' && stop.target === undefined;
   reopen(turn, run);
   beginAgain(turn, run, how);
-  if (turn.version > 4) run.keptLength = hasOwnError ? run.history.length : undefined;
+  if (hasRule(turn.version, 'widensRetries'))
+    run.keptLength = hasOwnError ? run.history.length : undefined;
 }
 
 /**

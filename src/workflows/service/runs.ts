@@ -6,6 +6,7 @@
 import { assert, must } from '../../base/assert.ts';
 import { hasBuffers } from '../buffers.ts';
 import { kommanderProblem } from '../problems.ts';
+import { hasRule } from './earlier/rules.ts';
 import { type Change, type Entry, hasEffect, isNote, isStop, noteOf, sizeOf } from './entries.ts';
 import {
   answerParent,
@@ -110,7 +111,7 @@ export function entryOf({ context, version }: Turn, run: Run, change: Change): E
   if (afterMs !== undefined) entry.dueMs = context.timeMs + afterMs;
   if (isStop(change)) run.isStopping = true;
   // A stop (failure or cancellation) records the service's version, which sets the retry rules.
-  if (isStop(change) && version > 2) entry.version = version;
+  if (isStop(change) && hasRule(version, 'checksFollowers')) entry.version = version;
   run.size += change.size;
   return isNote(change) ? { ...entry, isOptional: true } : entry;
 }

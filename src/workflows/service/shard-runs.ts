@@ -5,7 +5,7 @@
 
 import { must } from '../../base/assert.ts';
 import { packRun, unpackRun } from './packed-runs.ts';
-import type { AnyShard, Run, Turn } from './state.ts';
+import type { AnyShard, RetainedRuns, Run, Shard, Turn } from './state.ts';
 
 /**
  * Version 1 of the service did not pack runs. After an upgrade, a background sweep packs `countMax`
@@ -65,4 +65,9 @@ function tryPack({ runs }: AnyShard, key: string): boolean {
   const text = typeof run === 'object' ? packRun(run) : undefined;
   if (text !== undefined) runs.set(key, text);
   return text !== undefined;
+}
+
+/** The run that has been longest in a list of ended runs. */
+export function oldestOf(shard: Shard, { keys: [oldest] }: RetainedRuns): Run {
+  return indexedRun(shard, must(oldest, 'the limits have room for one run'));
 }

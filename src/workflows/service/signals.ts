@@ -10,6 +10,7 @@
 
 import type { Refusal } from '../../index.ts';
 import { kommanderProblem } from '../problems.ts';
+import { hasRule } from './earlier/rules.ts';
 import { type Entry, listedSignalsOf, sizeOf } from './entries.ts';
 import type { KeyedSignal, Relist, Signal } from './inputs.ts';
 import { endWait, setStatus, setTimer } from './runs.ts';
@@ -29,8 +30,10 @@ interface Match {
 export function signal(turn: Turn, run: Run, { name, data }: Signal): undefined | Refused {
   const { context } = turn;
   if (isEnd(run.status)) return context.refuse('RUN_ENDED');
-  // From version 3 of the service on, signals are numbered, so that requeuing keeps their order.
-  const number = turn.version > 2 ? { number: (run.signalCount ?? 0) + 1 } : undefined;
+  // Signals are numbered, so that requeuing keeps their order.
+  const number = hasRule(turn.version, 'requeuesSignals')
+    ? { number: (run.signalCount ?? 0) + 1 }
+    : undefined;
   const accepted = { ...unreadOf(name, data, context.timeMs), ...number };
   const wait = takerOf(run, accepted);
   const isFull = (run.signals?.length ?? 0) >= limits.signalsMax;
@@ -49,11 +52,10 @@ export function signal(turn: Turn, run: Run, { name, data }: Signal): undefined 
     // which only the workers can tell.
     if (!run.waits?.some(({ signals }) => signals)) return undefined;
     if (isAtRest(run)) setStatus(turn, run, 'ready');
-    if (turn.version > 3) context.emit('unlisted', run.key);
+    if (hasRule(turn.version, 'reportsUnlistedSignals')) context.emit('unlisted', run.key);
     return undefined;
   }
-  // A worker of release 0.4.0 has written last, so only a worker can tell whether that wait is
-  // listening.
+  // If the last write had no `listening`, only a worker can tell whether that wait is listening.
   if (run.listening === undefined && isAtRest(run)) setStatus(turn, run, 'ready');
   else notifyWorker(turn, run);
   return undefined;
@@ -117,7 +119,7 @@ export function updateAwaitedSignals({ version }: Turn, run: Run, listening: Lis
   for (const wait of run.waits ?? []) {
     const signals = wait.signals && changed.get(wait.name)?.slice();
     // Version 3 overwrites the list, so a worker that remembers the first one misses the change.
-    if (version > 3 && (signals ?? wait.presentSignals))
+    if (hasRule(version, 'keepsFirstSignalList') && (signals ?? wait.presentSignals))
       Object.assign(wait, { presentSignals: signals });
     else if (signals !== undefined) Object.assign(wait, { signals });
   }
@@ -169,7 +171,11 @@ function listeningWaitFor(
   return mayGoFirst || !listening?.yielding?.includes(wait?.name ?? '') ? wait : undefined;
 }
 
-function isFor(wait: Entry, { name, listedBy }: Pick<UnreadSignal, 'name' | 'listedBy'>): boolean {
+/** Whether a wait lists a signal. */
+export function isFor(
+  wait: Entry,
+  { name, listedBy }: Pick<UnreadSignal, 'name' | 'listedBy'>,
+): boolean {
   return listedSignalsOf(wait).includes(name) || (wait.kind === 'signal' && wait.name === listedBy);
 }
 
@@ -188,8 +194,13 @@ export function notifyWorker({ shard, context }: Turn, run: Run): void {
  */
 export function timeOut(turn: Turn, run: Run, wait: Entry): void {
   const hasEarlier = run.hasOverdue || (run.signals?.length ?? 0) > 0;
-  // From version 4 on, a worker is asked even at rest: its code may list one of those signals.
-  if (turn.version > 3 && hasEarlier && wait.kind === 'signal' && isAtRest(run))
+  // A worker is asked even at rest: its code may list one of those signals.
+  if (
+    hasRule(turn.version, 'reportsUnlistedSignals') &&
+    hasEarlier &&
+    wait.kind === 'signal' &&
+    isAtRest(run)
+  )
     setStatus(turn, run, 'ready');
   const mayWait = !isAtRest(run) && (run.listening !== undefined || hasBacklog(run));
   if (!mayWait || !hasEarlier) return endWaitByTimer(turn, run, wait);
@@ -209,11 +220,11 @@ export function hasBacklog({ hasOverdue, signals, waits }: Run): boolean {
 }
 
 /**
- * Called when a worker has written. Gives the function the next signal, or the timers that were due
- * before it. It gets one signal at a time, because each may change what it listens for.
+ * Called when a worker has written, for a run with `listening`. Gives the function the next signal,
+ * or the timers that were due before it. It gets one signal at a time, because each may change what
+ * it listens for.
  */
 export function serveBacklog(turn: Turn, run: Run): void {
-  if (run.listening === undefined) return serveNewWaits(turn, run);
   // The function has yet to see these entries, so `listening` may be outdated.
   if (run.arrived !== undefined) return;
   const match = nextMatch(turn, run);
@@ -254,46 +265,27 @@ export function queueOf(run: Run): QueuedSignal[] {
   return [...queue.values()];
 }
 
-/**
- * Serves a worker of release 0.4.0, which does not say which waits are listening. Before its
- * changes are added, the open waits end as they would have when their signals and timers came.
- */
-export function serveOpenWaits(turn: Turn, run: Run): void {
-  if (!hasBacklog(run)) return;
-  for (const signal of run.signals?.slice() ?? []) {
-    endOverdue(turn, run, signal.atMs ?? 0);
-    // An earlier wait may be one that a deployment has removed, and whose end nobody awaits.
-    const wait = run.waits?.findLast((each) => isFor(each, signal));
-    if (wait !== undefined) deliverSignal(turn, run, { signal, wait });
-  }
-  endOverdue(turn, run, Infinity);
-}
-
-/** After the changes of a worker of release 0.4.0, each new wait takes its oldest signal. */
-function serveNewWaits(turn: Turn, run: Run): void {
-  if (!hasBacklog(run)) return;
-  for (const wait of run.waits?.slice() ?? []) {
-    const signal = run.signals?.find((each) => isFor(wait, each));
-    if (signal !== undefined) deliverSignal(turn, run, { signal, wait });
-  }
-}
-
 function nextMatch({ version, context }: Turn, run: Run): Match | undefined {
-  // From version 4 on, a wait does not time out for the sake of an older signal or wait.
+  // A wait does not time out for the sake of an older signal or wait.
   const isDue = ({ dueMs = Infinity }: Entry): boolean => dueMs <= context.timeMs;
-  const due = (version > 3 && run.hasOverdue && run.waits?.filter(isDue)) || [];
+  const due =
+    (hasRule(version, 'servesDueWaits') && run.hasOverdue && run.waits?.filter(isDue)) || [];
   const tried = new Set<string>();
   for (const signal of run.signals ?? []) {
     if (tried.has(signal.name)) continue;
     const mayGoFirst = tried.size === 0 || due.some((each) => isFor(each, signal));
-    const wait = listeningWaitFor(run, signal, { mayGoFirst, skipsLate: version > 3 });
+    const wait = listeningWaitFor(run, signal, {
+      mayGoFirst,
+      skipsLate: hasRule(version, 'servesDueWaits'),
+    });
     if (wait !== undefined) return { signal, wait };
     tried.add(signal.name);
   }
   return undefined;
 }
 
-function deliverSignal(turn: Turn, run: Run, { signal, wait }: Match): void {
+/** Takes a signal from the queue, and ends a wait with it. */
+export function deliverSignal(turn: Turn, run: Run, { signal, wait }: Match): void {
   run.signals?.splice(run.signals.indexOf(signal), 1);
   run.size -= signal.size;
   endWaitWithSignal(turn, run, { signal, wait });
@@ -306,7 +298,7 @@ function endWaitWithSignal(turn: Turn, run: Run, { signal, wait }: Match): void 
 }
 
 /** Ends the overdue timers that were due before a time. @returns whether there were any */
-function endOverdue(turn: Turn, run: Run, beforeMs: number): boolean {
+export function endOverdue(turn: Turn, run: Run, beforeMs: number): boolean {
   if (!run.hasOverdue) return false;
   const dueOf = ({ dueMs = Infinity }: Entry): number => dueMs;
   const overdue = (run.waits ?? [])

@@ -16,7 +16,7 @@ export { type Address, type EndStatus, isEnd, type RunStatus, runStatuses } from
 
 /**
  * The present version of the service. It shares its code with versions 2 to 5, which must keep
- * computing what releases 0.5.0 to 0.11.0 do. So whatever is new depends on `Turn.version`, or on a
+ * computing the same results. So whatever is new depends on a rule of `earlier/rules.ts`, or on a
  * field that the earlier versions never store.
  */
 export const serviceVersion = 6;
@@ -135,7 +135,7 @@ export interface Run {
   /** Oldest first. */
   signalKeys?: Set<string>;
   /**
-   * Absent if the run has never waited for a signal, or if release 0.4.0 has written it last. Every
+   * Absent if the run has never waited for a signal, or if its last `save` had no such list. Every
    * signal then stays in the queue until a worker's next write.
    */
   listening?: Listening | undefined;

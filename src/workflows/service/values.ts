@@ -16,7 +16,7 @@ export function storableCopy(what: string, given: unknown): StoredValue {
   return stored(what, given, copyOfBytes);
 }
 
-/** Whether two stored values are equal. Release 0.4.0 has stored each Buffer as a Uint8Array. */
+/** Whether two stored values are equal. Version 1 has stored each Buffer as a Uint8Array. */
 export function isSameValue(one: unknown, other: unknown): boolean {
   return isDeepStrictEqual(stored('the value', one).value, stored('the value', other).value);
 }

@@ -138,7 +138,7 @@ export interface Script extends HistoryTail {
 
 /** Tells a worker which version of the service it talks to. Version 1 leaves both fields out. */
 export interface Versions {
-  /** Always 2, because a worker of release 0.5.0 treats any other number as version 1. */
+  /** Always 2, because sessions store it with the results of commands, also in a replay. */
   readonly version?: number | undefined;
   /** From version 3 on. */
   readonly laterVersion?: number | undefined;

@@ -10,6 +10,7 @@ import { isKommanderError, KommanderError } from '../../index.ts';
 import type { Workflow } from '../definition.ts';
 import { pauseMs } from '../link.ts';
 import { problemOf } from '../problems.ts';
+import { hasRule } from '../service/earlier/rules.ts';
 import { noteOf } from '../service/entries.ts';
 import type { Save } from '../service/inputs.ts';
 import { isEnd } from '../service/state.ts';
@@ -202,8 +203,7 @@ export class Execution implements Hold {
   /** Whether there is something to save or to fetch, or a step that must wait for a write. */
   #mustWrite(): boolean {
     const { invocation, progress } = this.replay;
-    // Version 1 of the service cannot store progress (the value of `flow.publish`).
-    const hasProgress = progress !== undefined && this.version > 1;
+    const hasProgress = progress !== undefined && hasRule(this.version, 'storesProgress');
     const hasFreshSteps = invocation.tasksToStart.size > 0 && !this.host.isStopping;
     return this.#unsaved.changes.length > 0 || this.#hasNewInput || hasProgress || hasFreshSteps;
   }
@@ -241,7 +241,7 @@ export class Execution implements Hold {
     replay.version = this.version;
     await replay.advance();
     const hasLoans = (): boolean => !replay.invocation.signalWaits.loans.isEmpty;
-    while (replay.version > 2 && hasLoans() && this.#unsaved.hasCapacity) {
+    while (hasRule(replay.version, 'requeuesSignals') && hasLoans() && this.#unsaved.hasCapacity) {
       const notes = await unreadNotesOf(replay);
       if (notes.length === 0) break;
       for (const note of notes) this.#unsaved.record(note);
@@ -262,7 +262,7 @@ export class Execution implements Hold {
     if (replay.invocation.stuckReason() !== undefined) return;
     for (const { name, undo } of await lostStepsOf(replay, losses?.steps)) {
       const isSure = replay.invocation.open.has(name) || replay.records.begunSteps.has(name);
-      if (this.version === 1) replay.records.interruptedSteps.add(name);
+      if (!hasRule(this.version, 'storesNotes')) replay.records.interruptedSteps.add(name);
       else this.#unsaved.record({ ...noteOf('lost', name, undo !== undefined), value: isSure });
     }
     // `losses` has the steps that the expired leases listed, which this code may not reach.
@@ -314,7 +314,7 @@ export class Execution implements Hold {
     if (next.status !== 'running') this.steps.forgetShown();
     const running = next.status === 'running' ? this.steps.showInWrite() : [];
     const listening = replay.receivingWaits();
-    const progress = this.version === 1 ? undefined : replay.progress;
+    const progress = hasRule(this.version, 'storesProgress') ? replay.progress : undefined;
     if (progress !== undefined) replay.progress = undefined;
     this.#hasNewInput = false;
     return {

@@ -4,6 +4,7 @@
 
 import { doubled } from '../../base/backoff.ts';
 import { isTemporary, type Link, pauseMs } from '../link.ts';
+import { hasRule } from '../service/earlier/rules.ts';
 import { type Change, stepOf } from '../service/entries.ts';
 import { type ClaimedRun, versionIn } from '../service/views.ts';
 
@@ -19,8 +20,7 @@ export async function submitLateResult(
   claim: ClaimedRun,
   change: Change,
 ): Promise<void> {
-  // Version 1 of the service has no command for late results.
-  if (versionIn(claim) === 1) return;
+  if (!hasRule(versionIn(claim), 'takesLateResults')) return;
   const { run, uid, repeats } = claim;
   const repeat = repeats?.get(stepOf(change.name)) ?? 0;
   for (let count = 1; ; count++) {

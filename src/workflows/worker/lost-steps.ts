@@ -8,6 +8,7 @@
 
 import { crc32 } from 'node:zlib';
 import type { Workflow } from '../definition.ts';
+import { hasRule } from '../service/earlier/rules.ts';
 import { isUndo } from '../service/entries.ts';
 import type { Losses } from '../service/state.ts';
 import { triedGuardsMax } from './guards.ts';
@@ -20,7 +21,8 @@ export async function lostStepsOf(replay: Replay, listed: readonly string[] = []
   const { invocation, records, workflow, version } = replay;
   // A guarded step that had begun has a note `reached`, or is listed. Any other must not run, not
   // even for an undo, if the run may have done the step that it replaces.
-  const mayReplace = version > 2 && (!!workflow.removed?.length || records.begunSteps.size > 0);
+  const mayReplace =
+    hasRule(version, 'notesReached') && (!!workflow.removed?.length || records.begunSteps.size > 0);
   const dueIn = ({ tasksToStart, guards }: Invocation): Task[] =>
     [...tasksToStart].filter(
       ({ name }) => !mayReplace || !guards.unnoted.includes(name) || listed.includes(name),

@@ -10,6 +10,7 @@
 
 import { KommanderError } from '../../index.ts';
 import { problemLimits } from '../problems.ts';
+import { hasRule } from '../service/earlier/rules.ts';
 import { isUndo, noteOf, sizeOf } from '../service/entries.ts';
 import type { Save } from '../service/inputs.ts';
 import type { StepAttempt } from './attempt.ts';
@@ -108,13 +109,13 @@ export class Planner {
 
   /**
    * A step that has begun has no entry yet, so after a parallel branch has written, its guard would
-   * answer true in a replay. So each answer false is noted first, from version 3 of the service on.
+   * answer true in a replay. So each answer false is noted first.
    */
   #recordGuards(): void {
     const { hold, unsaved } = this.#parts;
     const { guards } = this.#invocation;
     // A run that has stopped goes on without an answer, which a retry must not take for one.
-    if (hold.version <= 2 || guards.stuckReason() !== undefined) return;
+    if (!hasRule(hold.version, 'notesReached') || guards.stuckReason() !== undefined) return;
     while (guards.unnoted.length > 0 && unsaved.hasCapacity)
       unsaved.record(guards.noteOf(guards.unnoted.pop() as string));
   }
@@ -138,8 +139,9 @@ export class Planner {
     const { hold, unsaved, steps } = this.#parts;
     for (const task of this.#invocation.tasksToStart) {
       const { name, kind, wait, undo } = task;
-      const inherited =
-        hold.version > 2 ? undefined : this.#invocation.signalWaits.loans.passOn(task);
+      const inherited = hasRule(hold.version, 'requeuesSignals')
+        ? undefined
+        : this.#invocation.signalWaits.loans.passOn(task);
       if (inherited !== undefined) steps.endAtOnce(task, inherited);
       else if (wait !== undefined && unsaved.hasCapacity)
         unsaved.record({ name, kind, state: 'waiting', ...wait, ...(undo && { hasUndo: true }) });
@@ -152,12 +154,11 @@ export class Planner {
     this.#invocation.tasksToStart.clear();
     for (const attempt of steps.running) {
       if (!unsaved.hasCapacity) return;
-      // The note keeps a retry from mistaking the abort for a failure of the step itself. Version 1
-      // of the service has no notes.
-      if (hold.version > 1) unsaved.record(noteOf('unused', attempt.task.name));
+      // The note keeps a retry from mistaking the abort for a failure of the step itself.
+      if (hasRule(hold.version, 'storesNotes')) unsaved.record(noteOf('unused', attempt.task.name));
       attempt.giveUp(aborted('the run has ended without this step'));
     }
-    if (!steps.isIdle || hold.version === 1) return;
+    if (!steps.isIdle || !hasRule(hold.version, 'storesNotes')) return;
     this.#unnotedEffects ??= unusedEffectsOf(this.#invocation, replay.workflow.removed);
     while (this.#unnotedEffects.length > 0 && unsaved.hasCapacity)
       unsaved.record(noteOf('unused', this.#unnotedEffects.pop()));
@@ -178,7 +179,7 @@ export class Planner {
     // the run does not wait for children, because that version stops no child before its parent has
     // ended.
     for (const { kind } of records.unansweredCalls.values())
-      if (kind === 'call' || hold.version > 1) return;
+      if (kind === 'call' || hasRule(hold.version, 'stopsChildrenFirst')) return;
     this.undos.advance();
   }
 
@@ -198,8 +199,9 @@ export class Planner {
     // The notes that did not fit need a further write.
     if (this.#unnotedEffects?.length) return { status: 'running' };
     if (nextInput === undefined) return result && { status: 'completed', result: result.value };
-    const dropped =
-      this.#parts.hold.version > 2 ? [] : this.#invocation.signalWaits.loans.dropped();
+    const dropped = hasRule(this.#parts.hold.version, 'requeuesSignals')
+      ? []
+      : this.#invocation.signalWaits.loans.dropped();
     const unread = dropped.map(({ signal, data }) => ({ name: signal, data }));
     return { status: 'ready', next: { input: nextInput.value, unread } };
   }

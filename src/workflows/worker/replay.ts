@@ -6,6 +6,7 @@ import { LazySet } from '../../base/lazy-collections.ts';
 import type { Workflow } from '../definition.ts';
 import type { Link } from '../link.ts';
 import { problemOf } from '../problems.ts';
+import { hasRule } from '../service/earlier/rules.ts';
 import { type Listening, type RunName, serviceVersion } from '../service/state.ts';
 import { invalid, type StoredValue, storableCopy } from '../service/values.ts';
 import type { Script } from '../service/views.ts';
@@ -90,7 +91,7 @@ export class Replay implements Replayed {
     if (!hasSignalWaits) return undefined;
     return isFinished || stop !== undefined
       ? { waits: [] }
-      : signalWaits.receivingWaits(this.version > 2);
+      : signalWaits.receivingWaits(hasRule(this.version, 'requeuesSignals'));
   }
 
   /** Fails the run for a mistake, unless it has made one before. */

@@ -7,6 +7,7 @@
 import { assert } from '../../base/assert.ts';
 import { LazyMap } from '../../base/lazy-collections.ts';
 import { isBug } from '../problems.ts';
+import { hasRule } from '../service/earlier/rules.ts';
 import { type Change, isUndo, lacksResult } from '../service/entries.ts';
 import type { Running } from '../service/inputs.ts';
 import { limits } from '../service/state.ts';
@@ -144,7 +145,7 @@ export class Steps {
    */
   #pendingGuarded(): Task[] {
     const { tasksToStart, guards } = this.#replay.invocation;
-    if (guards.answers.size === 0 || this.#hold.version === 1) return [];
+    if (guards.answers.size === 0 || !hasRule(this.#hold.version, 'listsRunningSteps')) return [];
     return [...tasksToStart].filter(({ name }) => guards.answers.has(name));
   }
 

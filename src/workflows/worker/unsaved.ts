@@ -1,6 +1,7 @@
 // A worker's write buffer for one run: the history entries that the workflow's function has seen,
 // and that the service has not stored yet. They make up the next write, so their size is bounded.
 
+import { hasRule } from '../service/earlier/rules.ts';
 import { type Change, isUndo } from '../service/entries.ts';
 import { limits } from '../service/state.ts';
 import type { Hold } from './hold.ts';
@@ -47,11 +48,11 @@ export class Unsaved {
     const { version } = this.#hold;
     // The function must get now what it will get in a replay, and version 1 of the service does not
     // store an error's `fields` and `causes`. So they are dropped here too.
-    if (version === 1 && error !== undefined)
+    if (!hasRule(version, 'storesErrorDetails') && error !== undefined)
       return { ...change, error: { ...error, fields: undefined, causes: undefined } };
-    if (version <= 2 || kind !== 'step' || isUndo(name)) return change;
+    if (!hasRule(version, 'checksFollowers') || kind !== 'step' || isUndo(name)) return change;
     // The start of a step is not recorded in the history, but a retry must know which outcomes
-    // preceded it. So from version 3 of the service on, the step's entry stores `since`.
+    // preceded it. So the step's entry stores `since`.
     const { open, records } = this.#replay.invocation;
     const { historyLength: since = Infinity } = open.get(name) ?? {};
     return since <= records.lastOutcomeAt ? { ...change, since } : change;
