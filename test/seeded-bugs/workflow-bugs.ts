@@ -322,7 +322,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A run that has left an effect with an undo is settled by continueAsNew.',
     profile: 'calm',
     model: 'workflows',
-    test: 'test/workflows/earlier-releases.test.ts',
+    test: 'test/workflows/earlier-versions.test.ts',
     places: [{ function: 'carriedUnsettledOf', change: { returns: '[]' } }],
   },
   {

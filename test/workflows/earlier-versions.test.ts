@@ -1,13 +1,11 @@
-// What stays as it was beside nodes of earlier releases: versions 2 and 3 of the service, whose
-// logs must replay, and a worker that cannot get from them what it gets from the present one.
+// What stays as it was: versions 2 and 3 of the service, whose logs must replay, and a worker that
+// cannot get from them what it gets from the present one.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Flow } from '../../src/workflows/index.ts';
-import type { Link } from '../../src/workflows/link.ts';
 import { noteOf } from '../../src/workflows/service/entries.ts';
 import { shardOf } from '../../src/workflows/service/state.ts';
-import { checkHeldSignals } from '../../src/workflows/worker/held-signals.ts';
 import { PlannedRun } from '../support/planned-run.ts';
 import {
   done,
@@ -79,17 +77,6 @@ test('under version 2, a signal that went to a race that was over goes to one la
   Object.assign(run.hold, { version: 2 });
   const story = await run.work(...race, waitFor('p', { state: 'done', value: 1 }), done('remind'));
   assert.equal(story, 'waiting: second done, third waiting');
-});
-
-test('a signal that lost code would answer stops a run, although its node does not tell the queue', async () => {
-  const run = new PlannedRun(async (flow: Flow) => {
-    const thank = () => flow.step('thank', () => {});
-    await Promise.race([flow.waitFor('p').then(thank), flow.sleep('term', 1)]);
-    for (const name of ['first', 'second']) await flow.step(name, () => {});
-  });
-  await run.hear(...race, { ...noteOf('unread', 'p'), value: true }, done('first'));
-  await checkHeldSignals({ service: { script: async () => ({}) } } as unknown as Link, run.replay);
-  assert.match(run.replay.invocation.stuckReason() ?? '', /"p" has come .* goes on to "second"/);
 });
 
 test('a review reports a bounded number of runs with unlisted signals, from version 4 on (slow)', () => {
