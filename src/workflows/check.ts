@@ -6,8 +6,8 @@ import type { Link } from './link.ts';
 import { isUndo, noteOf } from './service/entries.ts';
 import type { RunName } from './service/state.ts';
 import type { RunSummary } from './service/views.ts';
-import { checkHeldSignals } from './worker/held-signals.ts';
 import { addedUndoOf, changedInputOf } from './worker/history-check.ts';
+import { checkHeldSignals } from './worker/races/held-signals.ts';
 import type { Records } from './worker/records.ts';
 import { type Replay, replayOf } from './worker/replay.ts';
 

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { defineWorkflow, type Flow, type RunStatus } from '../../src/workflows/index.ts';
-import { returnedCountMax } from '../../src/workflows/worker/borrowed-signals.ts';
+import { returnedCountMax } from '../../src/workflows/worker/races/borrowed-signals.ts';
 import { compiled } from './compiled.ts';
 import { reached, sharedStage, until, withoutHooks } from './support.ts';
 

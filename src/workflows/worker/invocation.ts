@@ -23,9 +23,9 @@ import { invalid, type StoredValue, storableCopy } from '../service/values.ts';
 import type { Script } from '../service/views.ts';
 import { ExtraItems } from './extra-items.ts';
 import { Guards } from './guards.ts';
+import { SignalWaits } from './races/signal-waits.ts';
 import type { HistoryEntry, Records } from './records.ts';
 import { catchUnhandled } from './rounds.ts';
-import { SignalWaits } from './signal-waits.ts';
 import {
   checkName,
   concurrencyWaitName,

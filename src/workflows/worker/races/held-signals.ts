@@ -3,16 +3,16 @@
 // come. So it is replayed with the signal, and if it would then do something else, the run is stuck
 // (rule 4 of docs/internals/workflow-rules.md).
 
-import type { Link } from '../link.ts';
-import { type Change, hasEffect, isOutcome } from '../service/entries.ts';
-import type { QueuedSignal } from '../service/signals.ts';
-import { nameOf } from '../service/state.ts';
-import { isSameValue } from '../service/values.ts';
-import { endsAlike } from './history-check.ts';
-import type { Invocation } from './invocation.ts';
-import type { Replay } from './replay.ts';
-import { hasLost, type RequestedTask, signalsOf, type Task } from './tasks.ts';
-import { hasCodeBehind, standingOf } from './traces.ts';
+import type { Link } from '../../link.ts';
+import { type Change, hasEffect, isOutcome } from '../../service/entries.ts';
+import type { QueuedSignal } from '../../service/signals.ts';
+import { nameOf } from '../../service/state.ts';
+import { isSameValue } from '../../service/values.ts';
+import { endsAlike } from '../history-check.ts';
+import type { Invocation } from '../invocation.ts';
+import type { Replay } from '../replay.ts';
+import { hasLost, type RequestedTask, signalsOf, type Task } from '../tasks.ts';
+import { hasCodeBehind, standingOf } from '../traces.ts';
 
 /** Sets the reason for being stuck, if there is one. Call it before the next write. */
 export async function checkHeldSignals(link: Link, replay: Replay): Promise<void> {

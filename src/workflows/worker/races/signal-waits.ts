@@ -6,15 +6,15 @@
 // The rest serves released programs that race `flow.waitFor`, and is frozen. Where it holds back a
 // signal that matters, `held-signals.ts` stops the run.
 
-import { LazyMap, LazySet } from '../../base/lazy-collections.ts';
-import type { Change } from '../service/entries.ts';
-import type { Listening } from '../service/state.ts';
-import { isSameValue, storableCopy } from '../service/values.ts';
+import { LazyMap, LazySet } from '../../../base/lazy-collections.ts';
+import type { Change } from '../../service/entries.ts';
+import type { Listening } from '../../service/state.ts';
+import { isSameValue, storableCopy } from '../../service/values.ts';
+import type { Records } from '../records.ts';
+import { hasLost, type RequestedTask, signalsOf, type Task } from '../tasks.ts';
+import type { Tracer } from '../tracer.ts';
+import { hasCodeBehind, isLost, lastUseOf, standingOf } from '../traces.ts';
 import { Loans } from './loans.ts';
-import type { Records } from './records.ts';
-import { hasLost, type RequestedTask, signalsOf, type Task } from './tasks.ts';
-import type { Tracer } from './tracer.ts';
-import { hasCodeBehind, isLost, lastUseOf, standingOf } from './traces.ts';
 
 /** For how many outcomes a wait lets older signals go first, so that it does not wait for ever. */
 export const yieldRoundsMax = 100;

@@ -3,13 +3,13 @@
 // waits for the signal or ends in the same way, it has not acted on it. The history entry `unread`
 // then requeues the signal.
 
-import { must } from '../../base/assert.ts';
-import { type Change, noteOf } from '../service/entries.ts';
-import { changedInputOf, endsAlike } from './history-check.ts';
-import type { Invocation } from './invocation.ts';
+import { must } from '../../../base/assert.ts';
+import { type Change, noteOf } from '../../service/entries.ts';
+import { changedInputOf, endsAlike } from '../history-check.ts';
+import type { Invocation } from '../invocation.ts';
+import type { Replay } from '../replay.ts';
+import { hasLost, type RequestedTask, signalsOf } from '../tasks.ts';
 import type { Loan } from './loans.ts';
-import type { Replay } from './replay.ts';
-import { hasLost, type RequestedTask, signalsOf } from './tasks.ts';
 
 /** How many signals are requeued at a time, so that their history entries fit into one write. */
 export const returnedCountMax = 16;

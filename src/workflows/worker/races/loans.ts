@@ -8,12 +8,12 @@
 // waits for the same signal again, or ends. `borrowed-signals.ts` then replays the function without
 // the signal, and returns the signal to the run's queue if that makes no difference.
 
-import { type Change, sizeOf } from '../service/entries.ts';
-import { storableCopy } from '../service/values.ts';
-import type { Records } from './records.ts';
-import { type RequestedTask, signalsOf, type Task } from './tasks.ts';
-import type { Tracer } from './tracer.ts';
-import { isLost, lastUseOf, standingOf, type Trace } from './traces.ts';
+import { type Change, sizeOf } from '../../service/entries.ts';
+import { storableCopy } from '../../service/values.ts';
+import type { Records } from '../records.ts';
+import { type RequestedTask, signalsOf, type Task } from '../tasks.ts';
+import type { Tracer } from '../tracer.ts';
+import { isLost, lastUseOf, standingOf, type Trace } from '../traces.ts';
 
 /** A signal that the function may not have seen. */
 export interface Loan {
