@@ -5,11 +5,11 @@ import { existsSync, readFileSync, realpathSync } from 'node:fs';
 import { basename, dirname, join, relative, resolve, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { tokenHash, unformattedSql } from './formatting.ts';
-import { exactHash, textHash } from './hashes.ts';
-import { bundleName, type VersionsRecord } from './record.ts';
+import { textHash } from './hashes.ts';
+import type { Migration, Origin } from './origin.ts';
 import { differenceOf } from './sql-folder.ts';
 
-type Frozen = Omit<VersionsRecord, 'format'>;
+type Frozen = Origin & { readonly migrations: readonly Migration[] };
 
 /**
  * A compiler's output for a source in JavaScript has the name of that source. It would look edited,
@@ -36,7 +36,7 @@ export function placeOf(folder: string): string | undefined {
  *
  * @param url of the file `index.js` in the folder of the versions
  */
-export function editedFiles(url: string | undefined, record: Omit<Frozen, 'versions'>): string[] {
+export function editedFiles(url: string | undefined, record: Frozen): string[] {
   const folder = folderWithSources(url, record);
   if (folder === undefined) return [];
   // Some compilers leave no mark. They do not change SQL, so that is compared in any place.
@@ -53,24 +53,8 @@ export function editedFiles(url: string | undefined, record: Omit<Frozen, 'versi
   return paths.map((path) => relative('.', resolve(folder, path)));
 }
 
-/**
- * As `editedFiles`, for the bundles of release 0.5.0. The node runs these files as they are, and
- * cannot tell a formatter's work in them from an edit.
- */
-export function editedBundles(
-  url: string | undefined,
-  record: Pick<Frozen, 'module' | 'versions'>,
-): string[] {
-  const folder = folderWithSources(url, record);
-  if (folder === undefined) return [];
-  return record.versions.flatMap(({ number, hashes }) => {
-    const text = textAt(folder, bundleName(number));
-    const isSame = text === undefined || exactHash(text) === hashes.file;
-    return isSame ? [] : relative('.', resolve(folder, bundleName(number)));
-  });
-}
-
-function folderWithSources(
+/** The folder of `url`; undefined if the application is deployed without its sources. */
+export function folderWithSources(
   url: string | undefined,
   { module }: Pick<Frozen, 'module'>,
 ): string | undefined {
@@ -80,11 +64,12 @@ function folderWithSources(
   return text === undefined || compilerMark.test(text) ? undefined : folder;
 }
 
-function textAt(folder: string, path: string): string | undefined {
+/** Undefined if the file cannot be read. */
+export function textAt(folder: string, path: string): string | undefined {
   return ifReadable(() => readFileSync(resolve(folder, path), 'utf8'));
 }
 
-function editedMigrations(folder: string, record: Omit<Frozen, 'versions'>): string[] {
+function editedMigrations(folder: string, record: Frozen): string[] {
   const { migrationsFolder } = record;
   if (migrationsFolder === undefined) return [];
   const found = ifReadable(() =>

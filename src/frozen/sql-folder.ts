@@ -6,12 +6,12 @@ import { isUtf8 } from 'node:buffer';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { asStored } from './hashes.ts';
-import type { Migration } from './record.ts';
+import type { Migration } from './origin.ts';
 import { upSectionOf } from './sql-sections.ts';
 
 /** A file of the folder. Its `sql` lacks the sections that undo it. */
 export interface SqlFile extends Migration {
-  /** The whole file. Release 0.5.0 has frozen this, and clusters have run it. */
+  /** The whole file. Numbered versions have frozen this, and clusters have run it. */
   readonly text: string;
   /** Whether the whole file undoes another one. */
   readonly isDown: boolean;

@@ -21,7 +21,7 @@ export interface Deployed {
    * are present. A later update of the files does not concern the program that runs.
    */
   readonly editedFiles: readonly string[];
-  /** Likewise the bundles of release 0.5.0, which the node runs with their edits. */
+  /** Likewise the bundles of numbered versions, which the node runs with their edits. */
   readonly editedBundles: readonly string[];
 }
 

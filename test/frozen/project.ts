@@ -22,9 +22,9 @@ import {
   type Head,
   headsIn,
 } from '../../src/frozen/builds/format.ts';
+import type { VersionsRecord } from '../../src/frozen/earlier/record.ts';
 import { placeOf } from '../../src/frozen/edits.ts';
 import { exactHash } from '../../src/frozen/hashes.ts';
-import type { VersionsRecord } from '../../src/frozen/record.ts';
 import type { Service } from '../../src/index.ts';
 import { type Outcome, runCommand } from '../support/command-line.ts';
 import { root } from '../support/pages.ts';

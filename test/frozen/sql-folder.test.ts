@@ -6,7 +6,7 @@ import path from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { filesOf } from '../../src/frozen/builds/format.ts';
 import { withFiles } from '../../src/frozen/freeze/migrations.ts';
-import type { Migration } from '../../src/frozen/record.ts';
+import type { Migration } from '../../src/frozen/origin.ts';
 import { upSectionOf } from '../../src/frozen/sql-sections.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 

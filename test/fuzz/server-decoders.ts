@@ -9,8 +9,8 @@ import { readDemoOptions } from '../../src/cli/demo/options.ts';
 import { parseProfiles } from '../../src/cli/remote/profiles.ts';
 import { keyLines } from '../../src/client/protocol/key-lines.ts';
 import { checksumOf } from '../../src/frozen/builds/format.ts';
+import { parseRecord } from '../../src/frozen/earlier/folder.ts';
 import { parseBuilds } from '../../src/frozen/freeze/builds-file.ts';
-import { parseRecord } from '../../src/frozen/freeze/folder.ts';
 import { parseBatch } from '../../src/http/batch.ts';
 import { parseIdempotency } from '../../src/http/idempotency.ts';
 import { parseConsistency, parseForward } from '../../src/http/parameters.ts';
@@ -433,7 +433,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'frozen-versions',
-    covers: ['frozen/freeze/folder.ts#parseRecord'],
+    covers: ['frozen/earlier/folder.ts#parseRecord'],
     form: 'text',
     samples: [
       textSample(

@@ -25,7 +25,7 @@ import {
   keepsTimers,
   withCodecs,
 } from '../chain.ts';
-import type { Migration } from '../record.ts';
+import type { Migration } from '../origin.ts';
 import { counterpartsOf } from './counterparts.ts';
 import { filesOf } from './format.ts';
 import { idOf } from './next-version.ts';

@@ -5,7 +5,7 @@
 
 import type { OfferedMigration } from '../../ports/builds.ts';
 import { exactHash } from '../hashes.ts';
-import type { Migration, Origin } from '../record.ts';
+import type { Migration, Origin } from '../origin.ts';
 
 /** The format of a folder with builds. */
 export const buildsFormat = 2;

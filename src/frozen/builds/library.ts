@@ -18,7 +18,7 @@ export interface Image {
   readonly require: Require;
   /** The id of the build that a cluster is assumed to run if it has recorded none. */
   readonly first: string | undefined;
-  /** The numbered versions that release 0.5.0 has frozen, instead of a first build. */
+  /** The numbered versions (`earlier/`), instead of a first build. */
   readonly numberedVersions?: {
     readonly definition: AnyDefinition;
     readonly id: string;

@@ -8,9 +8,11 @@
 import { invalidOption } from '../../base/errors.ts';
 import type { AnyDefinition } from '../../services/definition.ts';
 import { type Deployed, deployedKey } from '../../services/deployed.ts';
-import { chainOf, type Defined, define, type VersionParts } from '../chain.ts';
-import { editedBundles, editedFiles } from '../edits.ts';
-import { joinedSql } from '../record.ts';
+import { type Defined, define } from '../chain.ts';
+import { chainOf, type VersionParts } from '../earlier/chain.ts';
+import { editedBundles } from '../earlier/edits.ts';
+import { editedFiles } from '../edits.ts';
+import { joinedSql } from '../origin.ts';
 import { type BuildsFile, buildsIn, checksumOf, filesOf, headsIn } from './format.ts';
 import type { Image } from './library.ts';
 import { load, type Require } from './script.ts';
@@ -24,7 +26,7 @@ export interface BuildsFolder {
    * The entry points of Kommander that the builds require, imported so that a bundler finds them.
    */
   readonly modules: Readonly<Record<string, object>>;
-  /** The versions that release 0.5.0 has frozen, while the folder keeps them. */
+  /** The numbered versions, while the folder keeps them. */
   readonly numbered?: Omit<VersionParts, 'sqlite'> | undefined;
 }
 

@@ -6,7 +6,7 @@
 //
 // 1. Base versions, which the cluster may have run before it had a history: the first build that
 //    `kommander freeze` made, with any hand-written versions before it, or else the numbered
-//    bundles of release 0.5.0.
+//    bundles of `versions.json`.
 // 2. The versions that the history records.
 // 3. The candidate: the build that this node was deployed with, unless it is the last version
 //    already. It provisionally gets the next number. For a `request` of `kommander migrate`, the
@@ -72,7 +72,7 @@ interface BaseVersions {
   /** The number and the build id of the newest base version. */
   readonly number: number;
   readonly build: string;
-  /** Absent for the versions of release 0.5.0. */
+  /** Absent for the numbered versions of `versions.json`. */
   readonly history?: VersionHistory;
   readonly migrationNames: readonly string[];
   versions(): readonly Version[];

@@ -6,15 +6,15 @@
 //
 // The folder numbers its builds with a `serial`, and each migration has the serial of the build
 // that introduced it. A head is the item of `builds.json` that names the current build; after a Git
-// merge there may be several. A folder of release 0.5.0 has a `record` of numbered versions instead
-// of builds, and their numbers count as serials.
+// merge there may be several. A folder may have a `record` of numbered versions instead of builds,
+// and their numbers count as serials.
 
 import { resolve } from 'node:path';
 import type { Build, BuildMigration } from '../builds/format.ts';
-import type { VersionsRecord } from '../record.ts';
+import { inheritedFromRecord, recordBefore } from '../earlier/baseline.ts';
 import { pathFrom } from './bundling.ts';
 import { type FolderContents, storedIn } from './folder.ts';
-import { type Inheritance, inheritedFrom, inheritedFromRecord, withFiles } from './migrations.ts';
+import { type Inheritance, inheritedFrom, withFiles } from './migrations.ts';
 import { refusal, shown } from './refusal.ts';
 import type { Service } from './services.ts';
 
@@ -37,7 +37,7 @@ export interface Order extends Service {
  */
 export interface FreezeBaseline extends Inheritance {
   readonly order: Order;
-  /** Without the replaced versions of release 0.5.0. */
+  /** Without the numbered versions that are replaced. */
   readonly stored: FolderContents;
   /** The builds that the heads name. */
   readonly currentBuilds: readonly Build[];
@@ -112,8 +112,8 @@ function currentsOf({ heads, builds }: FolderContents): Build[] {
 }
 
 /**
- * Validates `--replace`. In a folder of release 0.5.0, a migration's name becomes the number of its
- * version: that version would still run the old file, so it must be replaced too.
+ * Validates `--replace`. In a folder of numbered versions, a migration's name becomes the number of
+ * its version: that version would still run the old file, so it must be replaced too.
  */
 function replacedOf(
   { name }: Order,
@@ -133,23 +133,6 @@ function replacedOf(
   throw refusal(
     `"${name}" has no frozen migration ${replaced} to replace; its latest are: ${latest.join(', ') || 'none'}`,
   );
-}
-
-/**
- * Drops the versions from `number` on. If none is left, the service counts as never frozen. That is
- * allowed only if the record still began with the very first frozen version, which has no `id`.
- */
-function recordBefore(
-  { name }: Order,
-  record: VersionsRecord,
-  number: number,
-): VersionsRecord | undefined {
-  const versions = record.versions.filter((each) => each.number < number);
-  const last = versions.at(-1);
-  if (last !== undefined)
-    return { ...record, versions, migrations: record.migrations.slice(0, last.migrationCount) };
-  if (record.versions[0]?.id === undefined) return undefined;
-  throw refusal(`version ${number} of "${name}" cannot be replaced: the one before it is gone`);
 }
 
 /** The name of the only service that has frozen this migration. @throws INVALID_ARGUMENT */

@@ -133,8 +133,8 @@ export async function scriptOf(
 }
 
 /**
- * The hash of the code that release 0.5.0 would make of the source. A version with this hash is
- * unchanged. New versions never get it, because their bundles behave differently.
+ * The hash that the source would have as a numbered version. A version with this hash is unchanged.
+ * Builds never get it, because their bundles behave differently.
  */
 export async function earlierCodeHash(
   esbuild: Esbuild,

@@ -6,8 +6,8 @@
 // The folder's head, an item of `builds.json`, names the `current` build, the `earlier` ones, and
 // the `first` (which a cluster is assumed to run if it has recorded none). `heads` are the heads
 // that were in the file before this freeze: several after a Git merge. `record` lists the numbered
-// versions that release 0.5.0 has frozen instead of builds. `committedBuild` recovers a dropped
-// build from the history of Git.
+// versions, the format before builds. `committedBuild` recovers a dropped build from the history of
+// Git.
 
 import { type Build, type Head, pinnedBy } from '../builds/format.ts';
 import type { Contents, FolderContents } from './folder.ts';
@@ -73,7 +73,7 @@ export interface Needs {
 /** The folder with exactly the builds that a cluster needs, as far as it or Git still has them. */
 export function prunedContents(service: Service, contents: Contents, needs: Needs): Contents {
   const { record, head, builds } = contents;
-  // Without a head, the last version of release 0.5.0 is the current code, so it always stays.
+  // Without a head, the last numbered version is the current code, so it always stays.
   const versions = record?.versions.filter(
     ({ number }, at, all) =>
       number >= needs.version || (head === undefined && at === all.length - 1),

@@ -1,106 +1,32 @@
 // Reads, validates and writes the folder `NAME.versions`, in which `kommander freeze` stores a
 // service. `builds.json` has its builds (bundled code with migrations), and the generated
-// `index.js` imports them. Release 0.5.0 wrote numbered bundles instead, listed in `versions.json`
-// (the "record"). A folder may have both formats.
+// `index.js` imports them. The earlier format has numbered bundles instead, listed in
+// `versions.json` (the "record"). A folder may have both formats.
 
-import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import * as v from 'valibot';
 import { removePathSync, renamePathSync } from '../../ports/file-system.ts';
 import { type Build, buildsFormat, buildsIn, type Head, headsIn } from '../builds/format.ts';
-import { asStored, exactHash } from '../hashes.ts';
-import { bundleName, recordFormat, type VersionsRecord } from '../record.ts';
+import { checkBundles, recordIn, recordName } from '../earlier/folder.ts';
+import { bundleName, type VersionsRecord } from '../earlier/record.ts';
+import { asStored } from '../hashes.ts';
 import { buildsName, buildsText, parseBuilds } from './builds-file.ts';
 import { refusal, shown } from './refusal.ts';
 import type { Service } from './services.ts';
-
-const recordName = 'versions.json';
-const count = v.pipe(v.number(), v.safeInteger(), v.minValue(0));
-const recordSchema = v.object({
-  format: v.literal(recordFormat),
-  module: v.string(),
-  sources: v.record(v.string(), v.string()),
-  migrationsFolder: v.optional(v.string()),
-  migrations: v.array(v.object({ name: v.string(), sql: v.string() })),
-  versions: v.array(
-    v.object({
-      number: count,
-      id: v.optional(v.string()),
-      migrationCount: count,
-      esbuild: v.string(),
-      hashes: v.object({
-        file: v.string(),
-        code: v.string(),
-        commands: v.string(),
-        inputs: v.string(),
-      }),
-    }),
-  ),
-});
-
-const afterMerge =
-  'If two branches have frozen a version, take the whole folder from the one that is deployed, and freeze again';
-
-/** Undefined unless release 0.5.0 has frozen the service. @throws INVALID_ARGUMENT */
-function recordIn(folder: string): VersionsRecord | undefined {
-  const path = join(folder, recordName);
-  if (existsSync(path)) return parseRecord(readFileSync(path, 'utf8'), shown(path));
-  // Starting afresh would give new code the numbers of versions that a cluster has already run.
-  if (existsSync(folder) && readdirSync(folder).some((name) => /^\d+\.mjs$/.test(name)))
-    throw refusal(`${shown(path)} is missing; restore it from your version control`);
-  return undefined;
-}
-
-/** @throws INVALID_ARGUMENT */
-export function parseRecord(text: string, path: string): VersionsRecord {
-  let json: unknown;
-  try {
-    json = JSON.parse(asStored(text));
-  } catch (cause) {
-    throw refusal(`${path} is not JSON. ${afterMerge}`, cause);
-  }
-  if (Number((json as Partial<VersionsRecord> | null)?.format) > recordFormat)
-    throw refusal(`${path} was written by a later release of Kommander; upgrade it`);
-  const { success, output } = v.safeParse(recordSchema, json);
-  if (success && isConsistent(output)) return output;
-  throw refusal(`${path} is not as kommander freeze has written it. ${afterMerge}`);
-}
-
-function isConsistent({ versions, migrations }: VersionsRecord): boolean {
-  const areConsecutive = versions.every(({ number, migrationCount }, at) => {
-    const before = versions[at - 1];
-    if (before === undefined) return number > 0;
-    return number === before.number + 1 && migrationCount >= before.migrationCount;
-  });
-  return areConsecutive && versions.at(-1)?.migrationCount === migrations.length;
-}
-
-/** @throws INVALID_ARGUMENT a bundle is missing, or was edited */
-function checkBundles(folder: string, { versions }: VersionsRecord): void {
-  for (const { number, hashes } of versions) {
-    const path = join(folder, bundleName(number));
-    if (!existsSync(path))
-      throw refusal(`${shown(path)} is missing; restore it from your version control`);
-    if (exactHash(readFileSync(path, 'utf8')) !== hashes.file)
-      throw refusal(
-        `${shown(path)} has changed since it was frozen; restore it from your version control, and keep formatters out of its folder. ${afterMerge}`,
-      );
-  }
-}
 
 /**
  * What a folder contains. A head is the line of `builds.json` that names the current build. There
  * is neither a record nor a head if its service was never frozen.
  */
 export interface FolderContents {
-  /** The numbered versions of release 0.5.0. */
+  /** The numbered versions. */
   readonly record: VersionsRecord | undefined;
   /** Normally one; several after a Git merge. */
   readonly heads: readonly Head[];
   readonly builds: ReadonlyMap<string, Build>;
 }
 
-/** What is to be written. A folder of release 0.5.0 gets no head until its source changes. */
+/** What is to be written. A folder of numbered versions gets no head until its source changes. */
 export interface Contents extends Omit<FolderContents, 'heads'> {
   readonly head: Head | undefined;
 }
@@ -138,7 +64,7 @@ export function hasIndex({ folder, index }: Service, contents: Contents): boolea
 
 /**
  * Writes in such an order that, after an interruption, the next run finds all that it needs.
- * @returns the numbers of the versions of release 0.5.0 that it has removed
+ * @returns the numbered versions that it has removed
  */
 export function writeFolder({ folder, index }: Service, contents: Contents): number[] {
   const { record, head, builds } = contents;
@@ -213,7 +139,7 @@ function buildParts({ builds }: Contents, bundles: readonly string[]): IndexPart
       `import builds from ${siblingSpecifier(buildsName)} with { type: 'json' };`,
     ],
     [
-      // Release 0.5.0 reads this field, and says that it must be upgraded.
+      // `openVersions` tells the formats apart by this field.
       `  record: { format: ${buildsFormat} },`,
       '  builds,',
       '  modules: {',

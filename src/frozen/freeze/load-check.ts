@@ -7,8 +7,7 @@
 // A `FreezeBaseline` is the state before this freeze: `order` is the service with its command-line
 // options, `stored` the contents of its folder, and `currentBuilds` the last frozen build
 // (several after a Git merge). `isFirst` says that the new build is the service's first. The
-// folder's `record` lists the numbered versions that release 0.5.0 froze instead of
-// builds.
+// folder's `record` lists the numbered versions, the format before builds.
 
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { createRequire } from 'node:module';
@@ -26,8 +25,8 @@ import { knownOf, plainVersion } from '../builds/next-version.ts';
 import { imageOf } from '../builds/open-versions.ts';
 import { BuildVersions, historyWith } from '../builds/versions.ts';
 import { type Bundled, keepsTimers } from '../chain.ts';
+import { bundleName, type VersionsRecord } from '../earlier/record.ts';
 import { exactHash } from '../hashes.ts';
-import { bundleName, type VersionsRecord } from '../record.ts';
 import type { FreezeBaseline } from './base-history.ts';
 import type { Contents } from './folder.ts';
 import { refusal, shown } from './refusal.ts';
@@ -74,7 +73,7 @@ async function moduleIn(path: string, hash: string): Promise<Exports> {
   return (await import(`${pathToFileURL(path).href}?${hash}`)) as Exports;
 }
 
-/** The numbered versions of release 0.5.0, as `index.js` would import them. */
+/** The numbered versions, as `index.js` would import them. */
 async function bundlesOf(
   { folder }: Service,
   versions: VersionsRecord['versions'],
@@ -125,8 +124,8 @@ export async function tryBuild(
     // With `--replace`, the build is not meant for a cluster that has run the old migration.
     if (order.replaced === undefined) for (const each of currentBuilds) checkFollows(image, each);
     else if (!isFirst) checkNotSquashed(baseline, image);
-    // Also open the build without any history from a cluster. If it follows the versions of release
-    // 0.5.0, `between` throws unless a state can migrate from the last of them.
+    // Also open the build without any history from a cluster. If it follows numbered versions,
+    // `between` throws unless a state can migrate from the last of them.
     const withoutHistory = new BuildVersions(image);
     if (image.numberedVersions !== undefined)
       withoutHistory.between(withoutHistory.lastNumber - 1, withoutHistory.lastNumber);
@@ -220,7 +219,7 @@ function comparableTextOf(step: unknown): string {
     : String(step);
 }
 
-/** Strips the `__name(…)` calls of esbuild's `keepNames`, which bundles of 0.5.0 lack. */
+/** Strips the `__name(…)` calls of esbuild's `keepNames`, which numbered versions lack. */
 export function withoutNaming(source: string): string {
   const statement =
     /static \{\s*__name\d*\(this, "[^"]*"\);\s*\}|^ *__name\d*\([\w$]+, "[^"]*"\);$/gm;

@@ -8,7 +8,8 @@ import type { MigrationRequest } from '../../ports/builds.ts';
 import { keysOf } from '../builds/definitions.ts';
 import { filesOf } from '../builds/format.ts';
 import { imageOf } from '../builds/open-versions.ts';
-import { editedBundles, editedFiles } from '../edits.ts';
+import { editedBundles } from '../earlier/edits.ts';
+import { editedFiles } from '../edits.ts';
 import { storedIn } from './folder.ts';
 import { refusal, shown } from './refusal.ts';
 

@@ -11,7 +11,7 @@ import type { MigrationCourse } from '../../services/service/store.ts';
 import { counterpartsOf, dueOf } from '../builds/counterparts.ts';
 import { type Build, type BuildMigration, filesOf } from '../builds/format.ts';
 import { exactHash } from '../hashes.ts';
-import type { Migration, VersionsRecord } from '../record.ts';
+import type { Migration } from '../origin.ts';
 import { type Difference, differenceOf } from '../sql-folder.ts';
 import { refusal, shown } from './refusal.ts';
 
@@ -36,14 +36,6 @@ export function inheritedFrom(
     for (const each of dueOf(earlier, own)) if (!all.has(each.name)) all.set(each.name, each);
   }
   return [...all.values()];
-}
-
-/** The SQL migrations in `versions.json`, where release 0.5.0 listed its numbered versions. */
-export function inheritedFromRecord({ migrations, versions }: VersionsRecord): BuildMigration[] {
-  return migrations.map(({ name, sql }, at) => {
-    const serial = versions.find(({ migrationCount }) => migrationCount > at)?.number ?? 0;
-    return { name, hash: exactHash(sql), serial, sql };
-  });
 }
 
 /** The frozen migrations, and what may become of them. */

@@ -8,8 +8,8 @@
 // this freeze:
 //
 // - `stored` is what the folder contains. Its head names the current build; a Git merge leaves
-//   several heads, and so several `currentBuilds`. Its `record` lists the numbered versions that release
-//   0.5.0 froze instead of builds.
+//   several heads, and so several `currentBuilds`. Its `record` lists the numbered versions,
+//   the format before builds.
 // - `frozen` are the migrations frozen so far, and `migrations` the same with today's SQL files.
 
 import { resolve } from 'node:path';
@@ -24,7 +24,7 @@ import {
 } from '../builds/format.ts';
 import { placeOf } from '../edits.ts';
 import { exactHash } from '../hashes.ts';
-import type { Origin } from '../record.ts';
+import type { Origin } from '../origin.ts';
 import {
   type FreezeBaseline,
   freezeBaselineOf,
@@ -171,7 +171,7 @@ async function isFrozen(
     (frozenHashes.esbuild !== made.esbuild && frozenHashes.inputs === made.inputs)
   )
     return true;
-  // Release 0.5.0 bundled with other options, so its hash is compared with such a bundle.
+  // A numbered version was bundled with other options, so its hash is compared with such a bundle.
   return (
     currentBuilds.length === 0 && frozenHashes.code === (await earlierCodeHash(esbuild, order))
   );
@@ -193,7 +193,7 @@ async function withUpdatedSourceLines(
   const { order, stored, currentBuilds } = start;
   const [[head], [current]] = [stored.heads, currentBuilds];
   if (head === undefined || current === undefined) {
-    // A folder of release 0.5.0 keeps its format while its code is unchanged.
+    // A folder of numbered versions keeps its format while its code is unchanged.
     const later = { place: undefined, tokenHashes: undefined };
     const record = stored.record && { ...stored.record, ...origin, ...later };
     return contentsOf({ ...stored, record });

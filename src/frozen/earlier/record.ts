@@ -1,23 +1,11 @@
-// The file `versions.json`, in which release 0.5.0 has numbered the frozen versions of a service.
-// It lives in the application's repository, so every later release must read it. All its paths are
-// relative to its folder, and have `/`.
+// The file `versions.json`, the *record*, which lists the numbered versions of a service: the
+// format of frozen code before builds. It lives in the application's repository, so it must stay
+// readable. All its paths are relative to its folder, and have `/`.
+
+import type { Migration, Origin } from '../origin.ts';
 
 /** The format of `versions.json`, and of the files beside it. */
 export const recordFormat = 1;
-
-/** Where a service was frozen from. */
-export interface Origin {
-  /** The folder of SQL migrations, if the service has one. */
-  readonly migrationsFolder?: string | undefined;
-  /** The module that exports the service. */
-  readonly module: string;
-  /** The folder's `placeOf` when it was frozen. Releases before 0.13.0 wrote none. */
-  readonly place?: string | undefined;
-  /** The `textHash` of each file of the application that the newest code was made from. */
-  readonly sources: Readonly<Record<string, string>>;
-  /** The `tokenHash` of those that are scripts or JSON. Releases before 0.13.0 wrote none. */
-  readonly tokenHashes?: Readonly<Record<string, string>> | undefined;
-}
 
 /** The versions of one service. */
 export interface VersionsRecord extends Origin {
@@ -28,12 +16,6 @@ export interface VersionsRecord extends Origin {
    * In the order in which they run. After a Git merge, that may differ from the order of the names.
    */
   readonly migrations: readonly Migration[];
-}
-
-/** One file of SQL. Its lines end with LF. */
-export interface Migration {
-  readonly name: string;
-  readonly sql: string;
 }
 
 /** What is known of one bundle. */
@@ -63,9 +45,4 @@ export interface FrozenVersion {
 /** The name of a version's bundle. */
 export function bundleName(number: number): string {
   return `${number}.mjs`;
-}
-
-/** The statements of several files as one text. A file may end in a comment, or without `;`. */
-export function joinedSql(migrations: readonly Migration[]): string {
-  return migrations.map(({ sql }) => sql).join('\n;\n');
 }
