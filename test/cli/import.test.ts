@@ -322,10 +322,10 @@ test('rows that an earlier release has imported with the default are not refused
   assert.match(again.stdout, /an earlier run has imported/);
 });
 
-test('a file is not imported again if 0.5.0 has counted its rows differently', async (t) => {
+test('a file is not imported again if the first marks have counted its rows differently', async (t) => {
   const count = async () => (await node().service(company).get('SELECT count(*) FROM mails'))[0];
   const many = Array.from({ length: 2 * batchLimits.rowsMax }, (_, at) => `m${at}`);
-  // Each file as 0.5.0 has read it, and then as it is written.
+  // Each file as the first marks have counted it, and then as it is written.
   const files = [
     [
       ['address', 'a', 'b'],

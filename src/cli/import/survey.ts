@@ -63,8 +63,8 @@ interface EarlierImport {
 }
 
 /**
- * Release 0.5.0 has counted the rows of some files differently. If such a file matches no earlier
- * import, it is therefore read once more in that way, so that its rows are not inserted again.
+ * The first marks have counted the rows of some files differently. If such a file matches no
+ * earlier import, it is read once more in that way, so that its rows are not inserted again.
  *
  * @throws INVALID_LINE; INVALID_OPTION the file differs from one whose import was interrupted
  */
