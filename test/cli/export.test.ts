@@ -16,7 +16,7 @@ import { exportSilence } from '../../src/cli/commands/sql-export.ts';
 import { incompleteMarker } from '../../src/cli/export/table-file.ts';
 import { command, defineMachine } from '../../src/index.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
-import { exportLimits, exportPartition } from '../../src/sqlite/operators/exports.ts';
+import { exportLimits } from '../../src/sqlite/operators/exports.ts';
 import { loadSqlite } from '../../src/wal/directory/node-sqlite.ts';
 import { type Outcome, runCommand } from '../support/command-line.ts';
 import { portCluster, portTokens, type RealNodes } from '../support/real-nodes.ts';
@@ -266,16 +266,6 @@ test('a replica gives up a state that nobody fetches', async (t) => {
   const { rest } = await paused({ service: 'shop', table: 'large' });
   limit(t, exportLimits, { idleMs: 0 });
   assert.match((await rest()).slice(-600), /paused for too long|process was ended/);
-});
-
-test('a replica of an earlier release is not taken for an empty one', async () => {
-  const runSql = async () => ({ columns: ['1'], lines: new Uint8Array(), byteCount: 0 });
-  const pieces = exportPartition(
-    undefined as never,
-    { partitionId: 1, runSql },
-    { table: 't', hasRowids: false },
-  );
-  await assert.rejects(pieces.next(), { code: 'UPGRADE_NEEDED' });
 });
 
 test('an export that breaks off fails, and leaves nothing that looks complete', async (t) => {

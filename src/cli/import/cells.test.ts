@@ -15,12 +15,13 @@ import { recordsIn } from './records.ts';
 
 function column(name: string, kind: ColumnShape['kind'], more: Partial<ColumnShape> = {}) {
   const usual = { isPrimary: false, isGenerated: false, isNullable: true, hasDefault: false };
-  return { name, kind, ...usual, isNumeric: false, ...more };
+  return { name, kind, ...usual, defaultSql: 'NULL', isNumeric: false, ...more };
 }
 
 const items: TableShape = {
   name: 'items',
   key: null,
+  selfReferences: [],
   columns: [
     column('id', 'integer', { isPrimary: true, hasDefault: true }),
     column('name', 'text'),

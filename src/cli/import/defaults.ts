@@ -18,7 +18,6 @@ export interface Defaults extends Disposable {
 export function openDefaults(table: TableShape, fileColumns: ReadonlySet<string>): Defaults {
   const columnShapes = table.columns.filter(({ name }) => fileColumns.has(name));
   const columns = columnShapes.map(({ name }) => name);
-  const areDefaultsKnown = columnShapes.every(({ defaultSql }) => defaultSql !== undefined);
   const generators: (() => SqlCell)[] = [];
   let database: DatabaseSync | undefined;
   const defaultAt = (at: number): SqlCell => {
@@ -30,7 +29,7 @@ export function openDefaults(table: TableShape, fileColumns: ReadonlySet<string>
   };
   return {
     withDefaults(row) {
-      if (row.columns.length === columns.length || !areDefaultsKnown) return row;
+      if (row.columns.length === columns.length) return row;
       let next = 0;
       const values = columns.map((name, at) =>
         row.columns[next] === name ? (row.values[next++] as SqlCell) : defaultAt(at),

@@ -13,7 +13,7 @@ test('rows are sorted in a database without a rollback journal', async (t) => {
     close.call(this);
   });
   const noRows = (async function* () {})();
-  for await (const _ of parentsFirst(noRows, { table: { columns: [] } } as never))
-    assert.fail('there is no row');
+  const table = { columns: [], selfReferences: [] };
+  for await (const _ of parentsFirst(noRows, { table } as never)) assert.fail('there is no row');
   assert.deepEqual(modes, ['off']);
 });

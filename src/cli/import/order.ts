@@ -15,7 +15,7 @@ import { sqlValueOf } from '../sql-values.ts';
 import type { Row } from './cells.ts';
 import { invalidLine } from './fields.ts';
 
-type References = NonNullable<TableShape['selfReferences']>;
+type References = TableShape['selfReferences'];
 type SizedRow = Omit<Row, 'texts'> & { readonly bytes: number };
 
 /**
@@ -34,10 +34,7 @@ export const groupLimits = {
  * referencing columns have no index, SQLite scans the whole table for each such row while other
  * commands wait, so the limit shrinks as the table grows.
  */
-export function groupCountMax(
-  { columns, selfReferences = [] }: TableShape,
-  rowCount: number,
-): number {
+export function groupCountMax({ columns, selfReferences }: TableShape, rowCount: number): number {
   const { rowsMax, valuesMax, scannedRowsMax } = groupLimits;
   const scanCount = selfReferences.filter((parts) => !parts.some((part) => part.isIndexed)).length;
   const affordable = Math.max(2, scannedRowsMax / (scanCount * rowCount));
@@ -65,7 +62,7 @@ export async function* parentsFirst<InputRow extends SizedRow>(
   // SQLite deletes a database without a name, even if the process is killed.
   const database = new (loadSqlite().DatabaseSync)('');
   try {
-    await store(database, rows, ordering.table.selfReferences ?? []);
+    await store(database, rows, ordering.table.selfReferences);
     yield* sorted<InputRow>(database, ordering);
   } catch (cause) {
     if (sqliteCodeOf(cause) === undefined) throw cause;

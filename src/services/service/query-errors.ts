@@ -62,12 +62,12 @@ export function queryBug(
 }
 
 /**
- * The query has read `context.caller`, but the request withheld the caller. A node of this release
- * then retries with the caller, so only clients of an earlier release see this error.
+ * The query has read `context.caller`, but the request withheld the caller. The node that has
+ * sent it then asks again with the caller.
  */
 export function queryNeedsCaller({ name }: NamedQuery): KommanderError {
-  const reason = 'it reads context.caller, which nodes before release 0.6.0 do not pass on';
-  return new KommanderError(`the query ${name} was stopped: ${reason}; ask an upgraded node`, {
+  const reason = 'it reads context.caller, which the request has withheld';
+  return new KommanderError(`the query ${name} was stopped: ${reason}`, {
     code: 'REQUEST_REFUSED',
     details: { reason, query: name, stoppedBy: 'caller' },
   });

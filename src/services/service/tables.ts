@@ -80,13 +80,10 @@ export interface ColumnShape {
   readonly isNullable: boolean;
   /** Also true for a column that is the rowid. */
   readonly hasDefault: boolean;
-  /** The column's default, as SQL. A node of release 0.5.0 omits it. */
-  readonly defaultSql?: string;
-  /**
-   * Whether it has the affinity NUMERIC, which turns a string of digits into a number. A node of
-   * 0.5.0 does not tell it.
-   */
-  readonly isNumeric?: boolean;
+  /** The column's default, as SQL. */
+  readonly defaultSql: string;
+  /** Whether it has the affinity NUMERIC, which turns a string of digits into a number. */
+  readonly isNumeric: boolean;
 }
 
 /** One pair of columns of a foreign key from a table to itself. */
@@ -105,8 +102,8 @@ export interface TableShape {
   readonly columns: readonly ColumnShape[];
   /** The column that decides the partition of a row; null in a service without `keys`. */
   readonly key: string | null;
-  /** The foreign keys from the table to itself. A node of 0.5.0 does not tell them. */
-  readonly selfReferences?: readonly (readonly SelfReferencePart[])[];
+  /** The foreign keys from the table to itself. */
+  readonly selfReferences: readonly (readonly SelfReferencePart[])[];
 }
 
 /** What the dashboard shows of a table or view. */
@@ -155,11 +152,8 @@ export type SqlRequest = { readonly id: string } & (
   | ExportStep
 );
 
-/**
- * Fetches a page of the export `id`. Page 0 is empty, and fixes the state that the others show. The
- * fields of `Selection` are for a replica of 0.5.0, which then answers without `isLast`.
- */
-export interface ExportStep extends Selection {
+/** Fetches a page of the export `id`. Page 0 is empty, and fixes the state that the others show. */
+export interface ExportStep extends Pick<Selection, 'timeoutMs'> {
   readonly export: ExportScope;
   /** A negative number ends the export. */
   readonly page: number;

@@ -4,7 +4,6 @@
 // empty, it opens a cursor: a child process that keeps one read transaction. So all pages show the
 // same state, while the writes continue.
 
-import { KommanderError } from '../../base/errors.ts';
 import type { Timer } from '../../ports/clock.ts';
 import type {
   ExportScope,
@@ -55,33 +54,21 @@ const noPage: SqlPage = { columns: [], lines: new Uint8Array(), byteCount: 0, is
  * a request to a replica. A partition that has had no command has no database and no `ask`; it is
  * exported here, from a database that is made from the schema.
  *
- * @throws REQUEST_REFUSED, UPGRADE_NEEDED, and as a read
+ * @throws REQUEST_REFUSED, and as a read
  */
 export async function* exportPartition(
   version: Version,
-  { partitionId, runSql }: SqlPartition,
+  { runSql }: SqlPartition,
   scope: ExportScope,
 ): AsyncGenerator<Uint8Array, undefined> {
   const { pageTimeoutMs: timeoutMs } = exportLimits;
-  // A replica of release 0.5.0 knows no exports. It runs `sql`, and answers without `isLast`.
-  const request = {
-    id: drawNonce(),
-    export: scope,
-    sql: 'SELECT 1 WHERE 0',
-    bytesMax: 0,
-    timeoutMs,
-  };
+  const request = { id: drawNonce(), export: scope, timeoutMs };
   const fetch = (page: number): Promise<SqlPage> =>
     runSql?.({ ...request, page }) ??
     answerPage({ ...request, page }, { schema: schemaOf(version).sql });
   try {
     for (let page = 0; ; page++) {
       const { lines, isLast } = await fetch(page);
-      if (isLast === undefined)
-        throw new KommanderError(
-          `the replica of partition ${partitionId} runs an earlier release; upgrade all nodes first`,
-          { code: 'UPGRADE_NEEDED' },
-        );
       yield lines;
       if (isLast) return;
     }
