@@ -31,6 +31,7 @@ import {
   type RunnerWrite,
   retryOrRemoveFailed,
 } from './deliveries.ts';
+import { needsUpgradedJournal } from './earlier/journal-upgrade.ts';
 import {
   retriedCountMax,
   retryTimers,
@@ -46,7 +47,6 @@ import {
   type Consumer,
   consumerIn,
   forgetUnhandled,
-  isJournalUpgraded,
   isListOf,
   isReadKind,
   type Marks,
@@ -87,17 +87,6 @@ export type ConsumerStep = { readonly name: string } & (
   | ({ readonly kind: 'settleTimer' } & TimerSettlement)
   | { readonly kind: 'retryTimers'; readonly failureIds: readonly string[] }
 );
-
-/** The steps that only an upgraded journal (a format that earlier releases cannot read) accepts. */
-const upgradedKinds: readonly unknown[] = ['configure', 'exchange', 'settle'];
-
-/** Whether a step is refused, as in earlier releases, only because the journal is not upgraded. */
-export function needsUpgradedJournal({ header }: ServiceStore, step: unknown): boolean {
-  return (
-    !isJournalUpgraded(header.marks) &&
-    upgradedKinds.includes((step as ConsumerStep | undefined)?.kind)
-  );
-}
 
 /** Any program may have written the entry, so the step is checked. */
 export function applyConsumerStep(context: EntryContext, step: unknown): Failure | undefined {

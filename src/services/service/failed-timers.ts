@@ -70,6 +70,7 @@ function tryKeepTimer(
   { version, entry, ordinal, timeMs }: Invocation,
   { key, id, dueMs, command, input, message }: Timer & { readonly message: string },
 ): boolean {
+  // Format 1 of the header drops the timer, and format 2 keeps it without its `dueMs`.
   if (!header.keepsFailedTimers) return false;
   const failures = timers.failures();
   if (failures.bytes >= journalBoundsOf(version).bytesMax) return false;
@@ -100,6 +101,7 @@ export function settleTimer({ header, timers }: ServiceStore, step: TimerSettlem
   const timer = timers.get(step.key, step.timer);
   if (timer?.failure?.id !== step.failureId) return;
   const { key, id, command, input } = timer;
+  // In format 2 of the header, a retried timer loses its place among those that are due.
   const dueMs = header.ordersFailedTimers
     ? (timer.failure.dueMs ?? timer.failure.timeMs)
     : header.timeMs;

@@ -33,14 +33,14 @@ export interface Header extends LogTime {
   imports?: readonly ImportMark[];
   /**
    * Absent until a batch of an import has had `joined` rows (rows inserted together because they
-   * refer to each other), which releases of feature generation 8 would refuse.
+   * refer to each other).
    */
   hasImportCycles?: true;
-  /** Absent while a timer that throws is dropped, as in releases up to feature generation 11. */
+  /** Absent while a timer that throws is dropped, as in format 1. */
   keepsFailedTimers?: true;
-  /** Absent while a failed timer loses its time, as in feature generation 12. */
+  /** Absent while a failed timer loses its time, as in format 2. */
   ordersFailedTimers?: true;
-  /** Absent while a consumer without `whenFull` loses events, as up to feature generation 14. */
+  /** Absent while a consumer without `whenFull` loses events, as up to format 4 and in 0.12.0. */
   guardsConsumers?: true;
   /** The partition's range. Absent until the step `confine`, which most services never need. */
   keys?: OwnKeys;
@@ -54,8 +54,8 @@ export interface Header extends LogTime {
 export const formatMax = 6;
 
 /**
- * The format of a snapshot or database, so that releases with other rules for timers or for the
- * journal refuse it.
+ * The format of a snapshot or database, which says what rules its timers and its journal follow.
+ * 0.12.0 refuses those above 4.
  */
 export function formatOf(header: Header): number {
   const { keepsFailedTimers, ordersFailedTimers, guardsConsumers, marks } = header;

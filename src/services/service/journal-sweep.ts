@@ -1,4 +1,4 @@
-// Trims a journal by the rules of generation 14. A *sweep* walks through the events, or through the
+// Trims a journal once it has `marks.sweeps`. A *sweep* walks through the events, or through the
 // refusals, from the oldest on. It drops those that no consumer needs and that the bounds do not
 // keep. It passes over a record that a consumer has left behind, for example because its key waits
 // for another attempt, and ends at the first record that a consumer has not reached.

@@ -131,8 +131,7 @@ export interface Marks {
   lastPosition: number;
   /**
    * The journal is not trimmed before this time, unless it is full. An upgraded journal has one
-   * time for each kind of record. That shape also makes earlier releases reject the metadata, which
-   * keeps them from trimming by their older rules.
+   * time for each kind of record. That shape is what tells the two formats apart.
    */
   trimAtMs: number | Record<ReadKind, number>;
   /** A random id of the journal, to detect another cluster's cursor; 0 before the first record. */
@@ -144,7 +143,7 @@ export interface Marks {
   leaps: PositionGap[];
   /** Ascending by name. */
   consumers: Consumer[];
-  /** Absent while the journal is trimmed as in releases up to generation 13. */
+  /** Absent while the journal is trimmed by the rules of `earlier/trim.ts`. */
   sweeps?: Sweeps;
 }
 

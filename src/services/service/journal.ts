@@ -9,26 +9,17 @@
 // *upgraded* journal, one in the newer format, applies these limits to events and refusals
 // separately.
 //
-// `trim` has the rules of releases up to generation 13, by which their logs replay. A journal
-// follows those of `journal-sweep.ts` from the entry on that gives it `marks.sweeps`.
+// A journal follows the rules of `journal-sweep.ts` from the entry on that gives it `marks.sweeps`,
+// and until then those of `earlier/trim.ts`.
 
 import { createHash } from 'node:crypto';
 import { assert } from '../../base/assert.ts';
 import { allHashes, update } from '../../base/hash-spans.ts';
 import type { CommandEntry, JournalBounds } from '../definition.ts';
+import { trimWithoutSweeps } from './earlier/trim.ts';
 import { asReader } from './journal-readers.ts';
-import { backlogLimitOf, sweepJournal, sweepLimits, type TrimCause } from './journal-sweep.ts';
-import { recordBytes } from './journal-tally.ts';
-import {
-  type Consumer,
-  forgetGaps,
-  isJournalUpgraded,
-  type Marks,
-  nextPosition,
-  noteDropped,
-  type ReadKind,
-  readKinds,
-} from './journal-watermarks.ts';
+import { backlogLimitOf, sweepJournal, type TrimCause } from './journal-sweep.ts';
+import { type Consumer, isJournalUpgraded, nextPosition, readKinds } from './journal-watermarks.ts';
 import { failedName } from './message-formats.ts';
 import type { JournalRecord, ServiceStore } from './store.ts';
 import type { Version } from './versions.ts';
@@ -49,7 +40,7 @@ export function addRecord(
   const { marks, timeMs } = store.header;
   assert(
     kind !== 'failed' || isJournalUpgraded(marks),
-    'Invariant: earlier releases know every record',
+    'Invariant: only an upgraded journal has failed records',
   );
   // The first record gives the journal its id, by which a cursor from another cluster is detected.
   if (marks.origins.some(({ value }) => value === 0))
@@ -68,53 +59,9 @@ function originOf({ partitionId, index, timestamp }: CommandEntry): number {
 /** Drops the oldest records, as far as the bounds and the consumers allow or demand. */
 export function trimJournal(store: ServiceStore, version: Version, cause: TrimCause): void {
   const { marks } = store.header;
-  const { trimAtMs } = marks;
   const bounds = journalBoundsOf(version);
   if (marks.sweeps) for (const kind of readKinds) sweepJournal({ store, bounds, kind }, cause);
-  else if (typeof trimAtMs === 'number') marks.trimAtMs = trim(store, bounds, { trimAtMs });
-  else
-    for (const kind of readKinds)
-      trimAtMs[kind] = trim(store, bounds, { trimAtMs: trimAtMs[kind], kind });
-}
-
-/** Trims one kind, or both before the journal is upgraded. @returns the next `trimAtMs` */
-function trim(
-  { header, journal }: ServiceStore,
-  { keptMs, keptBytes, bytesMax }: Required<JournalBounds>,
-  { trimAtMs, kind }: { readonly trimAtMs: number; readonly kind?: ReadKind },
-): number {
-  const { marks, timeMs, messages } = header;
-  const unsentBytes = messages === undefined ? 0 : journal.tally.bytes.message;
-  let byteCount = kind === undefined ? journal.byteCount - unsentBytes : journal.tally.bytes[kind];
-  const isFull = byteCount > bytesMax;
-  if (!isFull && (byteCount <= keptBytes || timeMs < trimAtMs)) return trimAtMs;
-  // A full journal is trimmed to 7/8 of its limit, even if that drops recent or held records.
-  const targetBytes = isFull ? bytesMax - bytesMax / 8 : bytesMax;
-  const heldAfter = heldPosition(marks);
-  const guardedAfter = Math.min(...marks.consumers.map((it) => guardedPosition(marks, it, kind)));
-  const lastDropped = { event: 0, refusal: 0, failed: 0 };
-  let droppedThrough = 0;
-  for (const record of journal.recordsAfter(0, kind)) {
-    if (record.kind === 'message') continue;
-    const isRetained =
-      byteCount <= keptBytes || record.timeMs + keptMs > timeMs || record.position > heldAfter;
-    // After a merge, several records may have one position. They are dropped together.
-    if (isRetained && byteCount <= targetBytes && record.position > droppedThrough) break;
-    if (record.position > guardedAfter) break;
-    droppedThrough = record.position;
-    lastDropped[record.kind] = droppedThrough;
-    byteCount -= recordBytes(record);
-  }
-  assert(byteCount >= 0, 'Invariant: the journal counts its bytes');
-  assert(droppedThrough <= marks.lastPosition, 'Invariant: no record is above lastPosition');
-  if (droppedThrough > 0) {
-    for (const each of readKinds)
-      if (lastDropped[each] > 0) journal.dropThrough(droppedThrough, each);
-    noteDropped(marks.droppedEvents, allHashes, lastDropped.event);
-    noteDropped(marks.droppedRefusals, allHashes, lastDropped.refusal);
-    forgetGaps(marks, lastDropped.event);
-  }
-  return timeMs + Math.min(keptMs, sweepLimits.pauseMs);
+  else trimWithoutSweeps(store, bounds);
 }
 
 export function journalBoundsOf({
@@ -123,17 +70,6 @@ export function journalBoundsOf({
   const { keptMs = defaultBounds.keptMs, keptBytes = defaultBounds.keptBytes } = journal;
   const { bytesMax = Math.max(defaultBounds.bytesMax, keptBytes) } = journal;
   return { keptMs, keptBytes, bytesMax };
-}
-
-/** Some consumer has yet to read the events above this position. */
-function heldPosition(marks: Marks): number {
-  return Math.min(...marks.consumers.map((it) => asReader(marks, it, 'event').lowest));
-}
-
-/** For the sake of this consumer, no record of the kind above this position is dropped. */
-function guardedPosition(marks: Marks, consumer: Consumer, kind: ReadKind | undefined): number {
-  if (kind === undefined || !consumer.guarded?.includes(kind)) return Number.POSITIVE_INFINITY;
-  return asReader(marks, consumer, kind).lowest;
 }
 
 /** Whether the records that a consumer guards fill the journal. */
@@ -170,18 +106,9 @@ export function hasRoomForHandlers({ journal }: ServiceStore, version: Version):
 }
 
 /**
- * Whether refusals take so much space that a journal in the format of earlier releases should be
- * upgraded. That prevents a downgrade to such a release, and so is not done without need.
- */
-export function isCrowdedByRefusals({ journal }: ServiceStore, version: Version): boolean {
-  const crowdingBytes = journalBoundsOf(version).bytesMax / 16;
-  return journal.byteCount > crowdingBytes && journal.tally.bytes.refusal > crowdingBytes;
-}
-
-/**
  * Whether the leader should append an entry that trims. That is so while a sweep is under way, and
- * if a journal should begin to sweep. Beginning prevents a downgrade, so it waits until the earlier
- * rules could soon do harm: by a long trim, at the limit, in a merge, or after a retry.
+ * if a journal should begin to sweep. Beginning changes the stored format, and waits until the
+ * earlier rules could soon do harm: by a long trim, at the limit, in a merge, or after a retry.
  */
 export function isSweepWanted({ header, journal }: ServiceStore, version: Version): boolean {
   const { sweeps } = header.marks;

@@ -76,10 +76,7 @@ export function applyMessageStep(
   return undefined;
 }
 
-/**
- * The outcome of a `MessageStep` while the journal still has the format of earlier releases: all
- * its messages are held back.
- */
+/** The outcome of a `MessageStep` while the journal is not upgraded: all messages are held back. */
 export function allHeldBack({ messages }: MessageStep): Failure {
   const reason = 'its journal is not upgraded yet';
   return failureWith({ held: messages.map((_, at) => at), answered: [], reason });
