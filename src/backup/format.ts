@@ -241,7 +241,7 @@ export function layoutName(sequence: number, previous: string | undefined, uniqu
   return stateName(sequence, `layout-after-${sequenceIn(previous ?? '') ?? 0}-${unique}`);
 }
 
-/** The sequence of the layout before this one; undefined if an earlier release has named it. */
+/** The sequence of the layout before this one; undefined for a name without `after`. */
 export function previousLayoutSequence(name: string): number | undefined {
   const [, digits] = /^states\/\d{12}-layout-after-(\d{1,12})-/.exec(name) ?? [];
   return digits === undefined ? undefined : Number(digits);
@@ -249,13 +249,13 @@ export function previousLayoutSequence(name: string): number | undefined {
 
 /**
  * The part of the name of a layout or base that tells the shipper's runtime. It is not in the
- * content, because earlier releases could not read that.
+ * content, whose format has no field for it.
  */
 export function runtimePart(runtime: string | undefined): string {
   return runtime === undefined ? '' : `on-${runtimeSlug(runtime).slice(0, runtimeCharsMax)}-by-`;
 }
 
-/** The runtime in the name of a layout or base; undefined if an earlier release has named it. */
+/** The runtime in the name of a layout or base; undefined for a name without that part. */
 export function runtimeIn(name: string): string | undefined {
   const [, slug] = /-on-(.+)-by-/.exec(name) ?? [];
   return slug?.replaceAll(/(?<=\d)-(?=\d)/g, '.').replaceAll('-', ' ');

@@ -64,8 +64,8 @@ export interface KeptCut extends Cut {
 /** What the other running members have answered to `Memory.mergeFromPeers`. */
 export interface Gathered {
   /**
-   * The backup destination that each member is configured with; undefined for a member of an
-   * earlier release.
+   * The backup destination that each member is configured with; undefined for a member whose
+   * answer has failed.
    */
   readonly destinations: ReadonlyMap<NodeId, string | undefined>;
   /** Whether a majority has answered. If there was an earlier backup, one of them knows of it. */

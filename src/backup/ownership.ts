@@ -142,8 +142,8 @@ async function keptLastCut({ origin, objects }: Chain, head: Head): Promise<Kept
 }
 
 /**
- * The proof for a backup of which no running node has a mark or cut, such as one of an earlier
- * release: the logs of this cluster still reach back to where the stored ones end, and agree with
+ * The proof for a backup of which no running node has a mark or cut, such as one from before
+ * marks: the logs of this cluster still reach back to where the stored ones end, and agree with
  * them.
  */
 async function isInLogs(

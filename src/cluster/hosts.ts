@@ -1,6 +1,6 @@
 // Which nodes share a host, and so must not share a partition. A node reports its host as a
-// label that users cannot write, so no format changes, and earlier releases store it like any other
-// label (docs/internals/cluster.md#hosts).
+// label that users cannot write, and that is stored like any other
+// (docs/internals/cluster.md#hosts).
 
 import type { NodeId } from '../ports/node-id.ts';
 import { isMajority } from '../raft/quorum.ts';

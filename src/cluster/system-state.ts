@@ -32,10 +32,7 @@ export interface SystemState extends Roster {
 }
 
 const formatVersion = 1;
-/**
- * The format with a versioned roster. Until its roster changes, a cluster keeps format 1, which all
- * releases read.
- */
+/** The format with a versioned roster. Until its roster changes, a cluster keeps format 1. */
 const rosterFormatVersion = 2;
 /** The format for a map that is more than a list of ranges. */
 const mapFormatVersion = 3;

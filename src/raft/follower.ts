@@ -60,9 +60,9 @@ export function handleAppendEntries(state: RaftState, message: AppendEntries): v
 
 /**
  * A leader appends a membership change only when the one before is committed, and so are all
- * entries of earlier terms. The change therefore proves both. Leaders of releases 0.4.0 to 0.9.0
- * may send it with a lower commit index. This corrects them, except for a change of the same term
- * that is no longer in memory.
+ * entries of earlier terms. The change therefore proves both, even if it has come with a lower
+ * commit index. This raises that index, except for a change of the same term that is no longer in
+ * memory.
  */
 function commitEarlierChanges(log: RaftLog): void {
   const uncommitted = log.tail.slice(Math.max(0, log.commitIndex + 1 - log.tailFirstIndex));

@@ -71,7 +71,7 @@ export interface RaftConfig {
   readonly preVote: boolean;
   /**
    * Repeat `timeoutNow` at every tick of a transfer. Absent in the scenarios of etcd/raft, and in
-   * the crash reports of releases before 0.8.0.
+   * the crash reports from before this field.
    */
   readonly repeatTimeoutNow?: boolean;
   /** Refuse configuration changes that cannot be applied. Off only in scripted test scenarios. */

@@ -10,7 +10,6 @@ export interface Call {
   readonly lastVersion: number;
   /** One input for all these versions, or one for each. */
   readonly inputs: readonly unknown[];
-  /** Earlier releases treat an entry with a caller as damaged: see the feature `callers`. */
   readonly caller?: string | undefined;
   /**
    * The caller is withheld, and the query fails if it reads `context.caller`. So an answer can be
@@ -19,7 +18,7 @@ export interface Call {
   readonly hidesCaller?: boolean | undefined;
   /**
    * A consumer of the same service makes this call for an event, so it passes a full journal.
-   * Earlier releases treat such an entry as damaged: see the feature `guardedConsumers`.
+   * 0.12.0 treats such an entry as damaged: see the feature `guardedConsumers`.
    */
   readonly isOfHandler?: boolean | undefined;
 }

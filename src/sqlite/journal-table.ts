@@ -2,7 +2,7 @@
 // for subscribers and for delivery, ordered by a growing number, their position. A record of the
 // kind `failed` is one of those that has failed permanently.
 //
-// The table has the same columns as in earlier releases, so the kind of a record is only in its
+// The table has kept the columns of its first format, so the kind of a record is only in its
 // JSON, and a search by kind must parse rows. To keep such searches short, a tally in memory has
 // for each kind its bytes, its floor (a position above which all records of that kind lie), and the
 // blocks of positions in which it occurs.

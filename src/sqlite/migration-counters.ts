@@ -3,7 +3,7 @@
 // counting from its highest row, and so gives out the ids of deleted rows again.
 //
 // Only `kommander freeze` and the dry run, which rehearses a migration, look for that. The real
-// migration must do the same as in earlier releases.
+// migration must not change, because logs replay it.
 
 import { Connection } from './connection.ts';
 import { Changes } from './migration-changes.ts';

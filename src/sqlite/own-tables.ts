@@ -45,14 +45,14 @@ export interface Summary {
   forgottenIndex: LogIndex;
   /**
    * The last table in which a command has changed the row of another key. It is no part of the
-   * digest, because earlier releases do not notice such a change.
+   * digest, because a stored summary may lack it although there was such a change.
    */
   otherKeyChange?: { readonly version: number; readonly table: string };
   /** What a statement may hold in the commands of this term (`statement-memory.ts`). */
   statementLimit?: { readonly term: Term; readonly bytes: number } | undefined;
   /**
-   * The version of SQLite that has written the database up to this entry, and where it ran. Earlier
-   * releases keep the field unchanged, so it counts only if it has the summary's own `index`.
+   * The version of SQLite that has written the database up to this entry, and where it ran. It may
+   * be left from an earlier entry, so it counts only if it has the summary's own `index`.
    */
   writer?: { readonly sqlite: string; readonly platform?: string; readonly index: LogIndex };
 }

@@ -5,7 +5,7 @@
 // There are two bounds. The leader writes one into the log
 // (`replica/services/steps/statement-limit.ts`). It is compared with a count that depends only on
 // the calls, so every replica fails the same command. The other is this process's own heap. It
-// protects against entries that have no bound, such as those of earlier releases, and must never
+// protects against entries that have no bound, as old logs have them, and must never
 // become the outcome of a command.
 
 import type { SQLOutputValue } from 'node:sqlite';

@@ -9,10 +9,10 @@ import { deterministicNameOf, nullFunction, timeArguments, timeKeywords } from '
 import { isSign, type Role, type SqlStatement, statementsOf, type Token, wordOf } from './sql.ts';
 
 /**
- * A query may get a better plan by the rewriting. A write must keep the plan that it has in earlier
- * releases: another order of rows, or of calls of `random()`, would let the replicas diverge. So
- * its calls become `coalesce(twin(…), nullFunction())`, which has the same value, but which the
- * planner still treats as non-deterministic.
+ * A query may get a better plan by the rewriting. A write must keep the plan that it had when its
+ * log was written: another order of rows, or of calls of `random()`, would let the replicas
+ * diverge. So its calls become `coalesce(twin(…), nullFunction())`, which has the same value,
+ * but which the planner still treats as non-deterministic.
  *
  * @returns undefined if there is nothing to rewrite. A name may have been mistaken for a call, and
  * then SQLite does not accept the text.

@@ -99,7 +99,7 @@ export function proposalOf(build: Build, basis: ProposalBasis): BuildProposal | 
   // A version's tables are defined by the SQL of all applied migrations. The history normally has
   // only their names and hashes, because the build has their SQL. If this build lacks one, the
   // history must keep that SQL from now on. Where it does not have it yet, take it from the last
-  // build. It also keeps that of a renamed file, which release 0.6.0 would not find in the build.
+  // build. It also keeps that of a renamed file, which the build does not have under that name.
   const unstored = applied.filter(({ name, sql }) => {
     const own = counterparts.get(name);
     return sql === undefined && (own === undefined || (own.name !== name && own.sql !== undefined));

@@ -33,8 +33,8 @@ export interface Bundle {
   /** The modules outside of packages, as the comments in `text` name them. */
   readonly ownFiles: readonly string[];
   /**
-   * Why the bundle would not do what its source does. It is not thrown here, because an earlier
-   * release may have frozen the very same code, which then stays.
+   * Why the bundle would not do what its source does. It is not thrown here, because the folder may
+   * have the very same code from before this check, which then stays.
    */
   readonly refusal: Error | undefined;
 }

@@ -200,7 +200,7 @@ async function fillLogs(
   return [...terms].map(([copy, term]) =>
     partitionWrite(copy.partitionId, {
       // The first leader commits this entry. It does not count as committed yet, because a member
-      // that an earlier release has restored lacks it.
+      // may have been restored in the format without it.
       ...(withRuns.has(copy) && { entries: [restoreNotice(source, { index: gapEnd + 1, term })] }),
       hardState: { term, votedFor: undefined, commitIndex: gapEnd },
     }),

@@ -48,7 +48,7 @@ export interface UnsettledMessage {
   readonly from: string;
   readonly to: string;
   readonly command: string;
-  /** The encoded input. A lost receipt in a log of release 0.4.0 has none. */
+  /** The encoded input. A lost receipt without `said` has none. */
   readonly input?: string | undefined;
   /**
    * Set if the message is an answer. It encodes a pair: the code and the details of a refusal, or

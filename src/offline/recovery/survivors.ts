@@ -49,7 +49,7 @@ interface Identity extends Admission {
   readonly nodeId: NodeId;
   readonly incarnation: number;
   readonly clockFloor: Timestamp;
-  /** The runtime of its last start; undefined up to release 0.7.0. */
+  /** The runtime of its last start; undefined if its metadata lacks that key. */
   readonly runtime: string | undefined;
   /**
    * What the node would announce at its next start, and what it last heard from each peer.

@@ -48,7 +48,7 @@ export interface CoreCopy
     >
   > {
   readonly log: LogCopy;
-  /** Undefined for 1, as in the copies of earlier releases. */
+  /** Undefined for 1, as in the crash reports from before this field. */
   readonly electionScale?: number | undefined;
   /** Unused. */
   readonly voteEmbargoTicks: number;

@@ -21,7 +21,7 @@ interface ErrorFacts {
   readonly code: ErrorCode;
   readonly message: string;
   readonly details: ErrorDetails;
-  /** The plain data of what was thrown. Earlier releases neither write nor read it. */
+  /** The plain data of what was thrown. Older stored outcomes lack it. */
   readonly cause?: StoredValue | undefined;
 }
 

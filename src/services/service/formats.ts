@@ -109,14 +109,14 @@ const requestTag = 0x3f;
 const requestHeaderBytes = 9;
 
 /**
- * Prefixes the query's name in a request that states its caller, even an anonymous one. Earlier
- * releases would silently ignore the caller; with the prefix, they find no such query and fail.
+ * Prefixes the query's name in a request that states its caller, even an anonymous one. Without
+ * it, the caller counts as withheld.
  */
 const withCallerPrefix = '_as ';
 
 /**
  * Encodes a query. Layout: the byte `?`, the asking node's time as a float64, the encoded call. The
- * caller is left out unless `tellsCaller` is set. Earlier releases always leave it out.
+ * caller is left out unless `tellsCaller` is set.
  *
  * @throws NotDataError
  */

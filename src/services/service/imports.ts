@@ -44,7 +44,7 @@ export interface ImportStep {
   readonly after: readonly ImportMark[];
   /** As in `RowChanges`. */
   readonly skipBy: readonly string[];
-  /** As in `RowChanges`. It needs feature generation 9, so it is absent rather than empty. */
+  /** As in `RowChanges`. It is absent rather than empty, because it sets `hasImportCycles`. */
   readonly joined?: readonly number[];
 }
 

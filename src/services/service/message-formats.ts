@@ -147,7 +147,7 @@ export interface Batch {
   readonly messages: readonly Relayed[];
   /** The indexes in `messages` that an operator has skipped. No leader writes this field. */
   readonly skipped?: readonly number[];
-  /** For a recovery. Release 0.4.0 leaves it out. */
+  /** For a recovery. The first format of the entry lacks it. */
   readonly history?: LogHistory;
 }
 
@@ -163,7 +163,7 @@ export type MessageContent = Pick<Relayed, 'input' | 'fromHash' | 'caller' | 'ta
 /**
  * A message that has arrived, so that its sender may forget it. The fields after `from` serve only
  * a recovery. `hash` includes the receiver's hash space, and `said` is the message's content.
- * Release 0.4.0 leaves out `said`.
+ * The first format of the entry lacks `said`.
  */
 export type Delivered = readonly [
   position: number,
@@ -187,7 +187,7 @@ export interface RecoveryStep {
   readonly messages: readonly LostMessage[];
   /** Only in the last `RecoveryStep` of a partition: whether its service may have lost writes. */
   readonly hasLostWrites?: boolean | undefined;
-  /** The step follows a restore. Releases up to 0.7.0 ignore this field. */
+  /** The step follows a restore. */
   readonly isRestore?: true;
 }
 
@@ -198,7 +198,7 @@ export type MessageStep =
   | {
       readonly kind: 'forget';
       readonly messages: readonly Delivered[];
-      /** The sender's name, for a recovery. Release 0.4.0 leaves it out. */
+      /** The sender's name, for a recovery. The first format of the entry lacks it. */
       readonly service?: string;
     };
 

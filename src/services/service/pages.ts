@@ -67,7 +67,7 @@ export interface PageRequest extends JournalCursor {
    * exceed the cursor's or consumer's, and are capped at the last position.
    */
   readonly ahead?: Spans;
-  /** Leaves out the records of other keys. Earlier releases ignore it. */
+  /** Leaves out the records of other keys. */
   readonly key?: string;
   /** Asks for no records. */
   readonly isProbe: boolean;

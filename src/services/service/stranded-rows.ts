@@ -76,8 +76,8 @@ export class StrandedTally {
 }
 
 /**
- * Logs the rows that a merge has deleted. The check before a merge prevents that, unless a node of
- * an earlier release has begun the merge, or the rows were stranded after the check.
+ * Logs the rows that a merge has deleted. The check before a merge prevents that, unless the log
+ * has a merge that was begun without it, or the rows were stranded after the check.
  */
 export function reportDeleted(
   { observe, partitionId }: Pick<Instance<object>, 'observe' | 'partitionId'>,

@@ -13,8 +13,8 @@ export interface Version {
   readonly number: number;
   readonly definition: AnyDefinition;
   /**
-   * The first version of a machine with `apply` alone. It has no log time, timers or events, and it
-   * has the entries and snapshots that earlier releases know.
+   * The first version of a machine with `apply` alone. It has no log time, timers or events, and
+   * its entries and snapshots have neither calls nor a header.
    */
   readonly isPlain: boolean;
   readonly commands: ReadonlyMap<string, Operation>;

@@ -35,7 +35,7 @@ export interface WrittenTable {
   readonly keyLists: KeyLists;
 }
 
-/** A line ends after about this many characters, since earlier releases read a line at once. */
+/** A line ends after about this many characters, so that a reader can take it at once. */
 const lineSize = 65_536;
 
 interface Writer {

@@ -1,7 +1,7 @@
 // The second lock of a store, on Linux: a socket in the abstract namespace, named after the
 // directory. Unlike the lock on the file `LOCK`, the socket stays taken until its holder closes it
-// or the process ends. The socket cannot replace the file lock: earlier releases do not know the
-// socket, and processes in another network namespace do not see it.
+// or the process ends. The socket cannot replace the file lock: processes in another network
+// namespace do not see it.
 
 import { once } from 'node:events';
 import { type BigIntStats, closeSync, fstatSync, openSync, statSync } from 'node:fs';

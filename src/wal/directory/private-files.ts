@@ -1,6 +1,6 @@
 // Keeps the other users of the host from a node's data. A directory that the node creates is closed
 // to them from the start. This file is for one that exists already: a volume, a folder from
-// `mkdir`, or one that an earlier release left open.
+// `mkdir`, or a data directory that was created open.
 //
 // Nothing here fails. Some file systems have no modes, and the root of a volume often belongs to
 // another user. A node must start there too, so its files are closed one by one as well.

@@ -19,7 +19,7 @@ export interface Loss {
 export interface LastSegment {
   readonly number: number;
   readonly hasFooter: boolean;
-  /** Undefined if an earlier release has written the last record. */
+  /** Undefined if the last record has the writer 0 (`record.ts`). */
   readonly oldestNeeded: number | undefined;
 }
 
@@ -63,7 +63,7 @@ export function oldestNeededAfter(
 
 /**
  * The loss of a file's end: its records run up to that end, or beyond it. A writer leaves room for
- * another header after every record, except after the empty one with which earlier releases close.
+ * another header after every record, except after the empty one with which writer 0 closes.
  *
  * @param end where the whole batches of the file end, and the last record of those
  */

@@ -8,8 +8,8 @@
 //   5  u8   kind            6  u8  flags           7  u8  writer         24  u53  batch number
 //   8  u32  segment number                        12  u32 body bytes     32  u53  last batch that was known to be synced
 //
-// The writer is 1 if it records the oldest needed segment (`oldestNeededRecord`), and 0 in releases
-// up to 0.10.0, which do not read that byte.
+// The writer is 1 if it records the oldest needed segment (`oldestNeededRecord`), and 0 in
+// segments that do not.
 
 import { assert } from '../../base/assert.ts';
 import {

@@ -42,10 +42,7 @@ export const workerCommands = ['take', 'save', 'late', 'renew', 'review', 'relis
 
 type Handler<Input, Result> = (state: State, input: Input, context: Context) => Result;
 
-/**
- * The versions of this service come with releases, so the option `holdGeneration` must also keep it
- * from switching to a new one.
- */
+/** The versions of this service come with Kommander's releases, and not with the application's. */
 const releaseTag: object = { [Symbol.for('kommander.workflows')]: true };
 /** After a recovery, the lost messages run again, and then this command runs in every shard. */
 const recoveryTag: object = { [Symbol.for('kommander.afterRecovery')]: 'recovered' };

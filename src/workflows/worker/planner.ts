@@ -104,7 +104,7 @@ export class Planner {
     const mismatch = this.#invocation.stuckReason();
     if (mismatch !== undefined || newFeature === undefined) return mismatch;
     if (version >= newFeature.version || records.stop !== undefined) return undefined;
-    return `${newFeature.title} needs version ${newFeature.version} of the service "workflows", which comes when all nodes run this release, and none has holdGeneration. A new worker or a retry then lets the run go on`;
+    return `${newFeature.title} needs version ${newFeature.version} of the service "workflows", which comes when no node holds it back with holdVersions. A new worker or a retry then lets the run go on`;
   }
 
   /**

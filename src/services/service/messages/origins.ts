@@ -4,7 +4,7 @@
 // origin. This file remembers it for each unsent message of a replica.
 //
 // The journal, which stores the unsent messages under their positions, cannot hold the input,
-// because replicas of earlier releases must store the same bytes. So it is taken from the entries
+// because replicas of 0.12.0 must store the same bytes. So it is taken from the entries
 // as they are applied, and a message from a snapshot has no origin.
 
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
