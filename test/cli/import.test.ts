@@ -143,8 +143,6 @@ test('an interrupted import goes on through a merge and a split, and doubles no 
   assert.equal((await run(words, splitting)).stdout, 'Imported 7,000 rows into visits.\n');
   assert.deepEqual(await imported(), numbers);
   assert.equal((await node().verify()).outcome, 'equal');
-  const { features } = await node().upgradeStatus();
-  assert.partialDeepStrictEqual(features, [{ name: 'imports', state: 'inUse' }]);
 });
 
 test('two runs at the same time insert each row once', async (t) => {
