@@ -1,3 +1,5 @@
+// What `doctor` says of the releases of the peers.
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { oldestGeneration } from '../../base/release.ts';
