@@ -14,7 +14,7 @@ export function storeStepsAs(
   t: TestContext,
   replace: (step: LeaderStep) => LeaderStep | undefined,
 ): () => void {
-  const { write } = serviceStepCodec;
+  const write = serviceStepCodec.write.bind(serviceStepCodec);
   const { mock } = t.mock.method(serviceStepCodec, 'write', (writer: Writer, step: LeaderStep) =>
     write(writer, replace(step) ?? withhold()),
   );

@@ -144,7 +144,7 @@ test('an old node of another cluster with the name of a member does not get that
   receiveFrame(layers ?? assert.fail(), 'c', gossip ?? assert.fail(), {
     nodeId: 'c',
     startId: 'stranger',
-  } as never);
+  });
   assert.ok(cluster.seat('a').observed.some(({ name }) => name === 'roster-refused'));
   assert.deepEqual(complaintsOf(cluster, 'a'), []);
   assert.equal(layers?.peers.table.get('c')?.gossipedVersions?.generation, 15);
