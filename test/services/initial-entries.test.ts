@@ -517,3 +517,26 @@ test('a query over all partitions gets no answer from a partition without a vers
   const answer = await (shop().query?.(encodeRequest(call, 0)) ?? assert.fail());
   assert.deepEqual(dataCodec.decode(answer), [0]);
 });
+
+const manyTills = (count: number): string[] =>
+  Array.from({ length: count }, (_, at) => `till ${at}`);
+
+test("the application's `split` does not read all copies again for each of them", async () => {
+  const keys = manyTills(2_000);
+  let readCount = 0;
+  const counting = shopOf({
+    ...ownSplit,
+    initial: () => stateOf(keys),
+    split(state: State, keeps: (key: string) => boolean) {
+      readCount += state.tills.size;
+      return ownSplit.split(state, keeps);
+    },
+  });
+  const { machine } = replicaOf(counting, { kind: 'begin', version: 1 });
+  const found = (await machine._foreignEntries?.(lower, 1)) ?? [];
+  assert.deepEqual(
+    found.filter(({ isCopy }) => isCopy).map(({ key }) => key),
+    keys.filter((till) => !lower.has(till)),
+  );
+  assert.ok(readCount < 100 * keys.length, `${readCount} entries were read`);
+});

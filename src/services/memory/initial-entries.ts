@@ -159,29 +159,51 @@ interface Entry {
 
 function entriesIn(definition: AnyDefinition, state: object, keys: Keys): Entry[] {
   if (keys.size === 0) return [];
-  const { keyed } = definition;
-  // The application's `split` reads the whole state, so it does that only once.
-  const narrowed = keyed ? state : split(definition, state, (key) => keys.has(idOf(key)));
-  const emptyFields = fieldsOf(
-    definition,
-    keyed ? keyedPart(state, undefined) : split(definition, narrowed, () => false),
-  );
+  if (!definition.keyed) return splitEntries(definition, state, [...keys.keys()]);
+  const emptyFields = fieldsOf(definition, keyedPart(state, undefined));
   const entries: Entry[] = [];
-  for (const [id, key] of keyed ? keys : keysIn(definition, narrowed)) {
-    if (!keys.has(id)) continue;
-    if (keyed && mapsOf(state).every(([, map]) => formsIn(map, key).length === 0)) continue;
-    const part = keyed
-      ? keyedPart(state, key)
-      : split(definition, narrowed, (each) => idOf(each) === id);
-    // Fields that belong to no key, such as a counter, are left out.
-    const fields = [...fieldsOf(definition, part)]
-      .filter(([name, hash]) => emptyFields.get(name) !== hash)
-      .sort(([one], [other]) => (one < other ? -1 : 1));
-    if (fields.length === 0) continue;
-    const digest = hashOf(JSON.stringify(fields));
-    entries.push({ id, key, part, digest, fields });
+  for (const [id, key] of keys) {
+    if (mapsOf(state).every(([, map]) => formsIn(map, key).length === 0)) continue;
+    const entry = entryOf(definition, { id, key, part: keyedPart(state, key) }, emptyFields);
+    if (entry !== undefined) entries.push(entry);
   }
   return entries;
+}
+
+/** The most keys of a state from which the application's `split` takes them one by one. */
+const singleSplitsMax = 16;
+
+/** The application's `split` reads all of a state, so it gets ever smaller parts of it. */
+function splitEntries(definition: AnyDefinition, state: object, ids: readonly string[]): Entry[] {
+  const wanted = new Set(ids);
+  const narrowed = split(definition, state, (key) => wanted.has(idOf(key)));
+  const keys = [...keysIn(definition, narrowed)].filter(([id]) => wanted.has(id));
+  if (keys.length > singleSplitsMax) {
+    const present = keys.map(([id]) => id);
+    const halves = [present.splice(0, present.length >> 1), present];
+    return halves.flatMap((half) => splitEntries(definition, narrowed, half));
+  }
+  const emptyFields = fieldsOf(
+    definition,
+    split(definition, narrowed, () => false),
+  );
+  return keys.flatMap(([id, key]) => {
+    const part = split(definition, narrowed, (each) => idOf(each) === id);
+    return entryOf(definition, { id, key, part }, emptyFields) ?? [];
+  });
+}
+
+/** Leaves out the fields that belong to no key, such as a counter. Undefined if none is left. */
+function entryOf(
+  definition: AnyDefinition,
+  { id, key, part }: Pick<Entry, 'id' | 'key' | 'part'>,
+  emptyFields: ReadonlyMap<string, string>,
+): Entry | undefined {
+  const fields = [...fieldsOf(definition, part)]
+    .filter(([name, hash]) => emptyFields.get(name) !== hash)
+    .sort(([one], [other]) => (one < other ? -1 : 1));
+  if (fields.length === 0) return undefined;
+  return { id, key, part, digest: hashOf(JSON.stringify(fields)), fields };
 }
 
 /** The hash of each field. With a `stateCodec`, it sees what the comparison of replicas sees. */
