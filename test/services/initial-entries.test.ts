@@ -3,6 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
+import { setImmediate } from 'node:timers/promises';
 import { encode } from '../../src/base/codec.ts';
 import { hashEnd, keyRange } from '../../src/cluster/hash-ranges.ts';
 import { partitionBusy } from '../../src/cluster/map-commands.ts';
@@ -17,6 +18,7 @@ import {
   serviceStepType,
 } from '../../src/ports/service-steps.ts';
 import type { ProposalInput, StateMachine } from '../../src/ports/state-machine.ts';
+import { stepWork } from '../../src/services/data/steps.ts';
 import { encodeRequest } from '../../src/services/service/formats.ts';
 import { dataCodec } from '../../src/services/table/data-codec.ts';
 import { checkMachine } from '../../src/testing/index.ts';
@@ -539,4 +541,42 @@ test("the application's `split` does not read all copies again for each of them"
     keys.filter((till) => !lower.has(till)),
   );
   assert.ok(readCount < 100 * keys.length, `${readCount} entries were read`);
+});
+
+test('other work runs while a large state is searched for copies (slow)', async () => {
+  const keys = manyTills(3 * stepWork);
+  const large = shopOf({ initial: () => stateOf(keys) });
+  const { machine } = replicaOf(large, { kind: 'begin', version: 1 });
+  const finding = machine._foreignEntries?.(lower, 1) ?? assert.fail();
+  assert.equal(await Promise.race([finding.then(() => 'found'), setImmediate('turn')]), 'turn');
+  assert.deepEqual(
+    (await finding).filter(({ isCopy }) => isCopy).map(({ key }) => key),
+    keys.filter((till) => !lower.has(till)),
+  );
+});
+
+test('a node searches one partition at a time for copies (slow)', async () => {
+  await using cluster = await started(shop, 9, held);
+  await all(cluster, shop);
+  const mayEnd = Promise.withResolvers<void>();
+  const searchers: string[] = [];
+  for (const nodeId of cluster.nodeIds) {
+    const stateMachine = (): StateMachine => {
+      const machine = shop();
+      const find = machine._foreignEntries?.bind(machine) ?? assert.fail();
+      machine._foreignEntries = async (...given) => {
+        searchers.push(nodeId);
+        await mayEnd.promise;
+        return await find(...given);
+      };
+      return machine;
+    };
+    await cluster.restart(nodeId, { stateMachine, holdGeneration: 15 });
+  }
+  await cluster.run(15 * electionMs);
+  const first = [...searchers];
+  mayEnd.resolve();
+  assert.deepEqual(first, [...new Set(first)]);
+  await cluster.run(15 * electionMs);
+  assert.deepEqual(await all(cluster, shop), listed(tills, 1));
 });

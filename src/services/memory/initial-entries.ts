@@ -12,6 +12,7 @@ import { types } from 'node:util';
 import type { InitialCopy } from '../../ports/service-steps.ts';
 import type { ForeignEntry, KeyRange } from '../../ports/state-machine.ts';
 import { copyOf } from '../data/copy.ts';
+import { pause, type Steps, stepWork } from '../data/steps.ts';
 import type { AnyDefinition } from '../definition.ts';
 import { isOfLibrary } from '../service/commands.ts';
 import { firstHeader } from '../service/header.ts';
@@ -94,29 +95,36 @@ export function foreignFirstEntries(
   return Array.from(foreign, ([id, key]) => ({ id, key, digest: '', isCopy: true }));
 }
 
-/** The entries of `state` outside `range` whose keys some `initial` has. */
-export function foreignEntries(
+/**
+ * The entries of `state` outside `range` whose keys some `initial` has. The state may change
+ * between the steps: each entry is then as one of them has seen it.
+ */
+export function* foreignEntries(
   versions: Versions,
   version: Version,
   state: object,
   range: KeyRange,
-): ForeignEntry[] {
+): Steps<ForeignEntry[]> {
   const keys = outside(initialEntriesOf(versions, version).keys, range);
-  return entriesIn(version.definition, state, keys).map((entry) => {
-    const { id, key, digest } = entry;
-    return { id, key, digest, isCopy: isCopy(versions, version, entry) };
-  });
+  const entries: ForeignEntry[] = [];
+  yield* visitJudged(versions, version, { state, keys }, ({ id, key, digest }, isCopy) =>
+    entries.push({ id, key, digest, isCopy }),
+  );
+  return entries;
 }
 
 /** The rows of a keyed state that are as `initial` and the migrations have made them. */
-export function unchangedRows(
+export function* unchangedRows(
   versions: Versions,
   version: Version,
   state: object,
-): (readonly [name: string, key: string])[] {
-  return entriesIn(version.definition, state, initialEntriesOf(versions, version).keys)
-    .filter((entry) => isCopy(versions, version, entry))
-    .flatMap(({ part }) => keyedRows(part));
+): Steps<(readonly [name: string, key: string])[]> {
+  const { keys } = initialEntriesOf(versions, version);
+  const rows: (readonly [name: string, key: string])[] = [];
+  yield* visitJudged(versions, version, { state, keys }, ({ part }, isCopy) => {
+    if (isCopy) rows.push(...keyedRows(part));
+  });
+  return rows;
 }
 
 /** The state without those of `copies` that are still as they were listed. It consumes `state`. */
@@ -127,7 +135,7 @@ export function withoutCopies(
 ): object {
   const digests = new Map(copies.map(({ id, digest }) => [id, digest]));
   const keys = new Map(copies.map(({ id }) => [id, keyOf(id)]));
-  const dropped = entriesIn(definition, state, keys).filter(
+  const dropped = [...entriesIn(definition, state, keys)].filter(
     ({ id, digest }) => digests.get(id) === digest,
   );
   if (dropped.length === 0) return state;
@@ -157,17 +165,16 @@ interface Entry {
   readonly fields: readonly (readonly [name: string, hash: string])[];
 }
 
-function entriesIn(definition: AnyDefinition, state: object, keys: Keys): Entry[] {
-  if (keys.size === 0) return [];
-  if (!definition.keyed) return splitEntries(definition, state, [...keys.keys()]);
+/** Of a keyed state, each entry is read when it is asked for. */
+function* entriesIn(definition: AnyDefinition, state: object, keys: Keys): Generator<Entry> {
+  if (keys.size === 0) return;
+  if (!definition.keyed) return yield* splitEntries(definition, state, [...keys.keys()]);
   const emptyFields = fieldsOf(definition, keyedPart(state, undefined));
-  const entries: Entry[] = [];
   for (const [id, key] of keys) {
     if (mapsOf(state).every(([, map]) => formsIn(map, key).length === 0)) continue;
     const entry = entryOf(definition, { id, key, part: keyedPart(state, key) }, emptyFields);
-    if (entry !== undefined) entries.push(entry);
+    if (entry !== undefined) yield entry;
   }
-  return entries;
 }
 
 /** The most keys of a state from which the application's `split` takes them one by one. */
@@ -213,10 +220,26 @@ function fieldsOf({ stateCodec }: AnyDefinition, part: object): Map<string, stri
   return new Map(fields.map(([name, value]) => [name, hashOf(dataCodec.encode(value))]));
 }
 
-/** Field by field, because a migration may add a copy to one Map after another has lost its own. */
-function isCopy(versions: Versions, version: Version, entry: Entry): boolean {
-  const digests = copyDigestsOf(versions, version);
-  return fieldDigests(version.definition, entry).every((digest) => digests.has(digest));
+/** Tells of each entry whether it is a copy. */
+function* visitJudged(
+  versions: Versions,
+  version: Version,
+  { state, keys }: { readonly state: object; readonly keys: Keys },
+  visit: (entry: Entry, isCopy: boolean) => void,
+): Steps {
+  const initial = initialEntriesOf(versions, version);
+  let count = 0;
+  for (const entry of entriesIn(version.definition, state, keys)) {
+    // Field by field, because a migration may add a copy to one Map after another has lost its own.
+    const fields = fieldDigests(version.definition, entry);
+    initial.digests ??= yield* copyDigestsOf(versions, version);
+    const { digests } = initial;
+    visit(
+      entry,
+      fields.every((digest) => digests.has(digest)),
+    );
+    if (++count % stepWork === 0 && version.definition.keyed) yield pause;
+  }
 }
 
 /** They also cover private fields. No step has them, as a codec's bytes may differ by replica. */
@@ -228,23 +251,27 @@ function fieldDigests({ keyed, stateCodec }: AnyDefinition, entry: Entry): strin
   });
 }
 
-function copyDigestsOf(versions: Versions, version: Version): ReadonlySet<string> {
-  const initial = initialEntriesOf(versions, version);
-  const digestsFrom = (origin: Version): string[] => {
-    const { stateCodec } = origin.definition;
-    const first = initialState(origin);
-    // `initial` may return shared objects, which a migration would change.
-    const state = stateCodec ? stateCodec.decode(stateCodec.encode(first)) : copyOf(first);
-    const contents = contentsOf(state, firstHeader(origin.number));
-    if (origin !== version) migrate(versions, contents, version.number);
-    return entriesIn(version.definition, contents.state, initial.keys).flatMap((entry) =>
-      fieldDigests(version.definition, entry),
-    );
-  };
-  initial.digests ??= new Set(
-    initial.origins.flatMap((origin) => attempt(() => digestsFrom(origin)) ?? []),
-  );
-  return initial.digests;
+function* copyDigestsOf(versions: Versions, version: Version): Steps<ReadonlySet<string>> {
+  const { keys, origins } = initialEntriesOf(versions, version);
+  const digests = new Set<string>();
+  for (const origin of origins) {
+    let count = 0;
+    try {
+      const { stateCodec } = origin.definition;
+      const first = initialState(origin);
+      // `initial` may return shared objects, which a migration would change.
+      const state = stateCodec ? stateCodec.decode(stateCodec.encode(first)) : copyOf(first);
+      const contents = contentsOf(state, firstHeader(origin.number));
+      if (origin !== version) migrate(versions, contents, version.number);
+      for (const entry of entriesIn(version.definition, contents.state, keys)) {
+        for (const digest of fieldDigests(version.definition, entry)) digests.add(digest);
+        if (++count % stepWork === 0 && version.definition.keyed) yield pause;
+      }
+    } catch {
+      // As in `attempt`.
+    }
+  }
+  return digests;
 }
 
 /** Code that fails here only leaves copies unrecognized, and they are then kept. */

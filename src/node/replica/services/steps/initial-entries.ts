@@ -15,7 +15,7 @@ import {
 import { type ForeignEntries, findForeignEntries } from '../../ranges/foreign-entries.ts';
 import type { Replicas } from '../../state/context.ts';
 import type { Partition } from '../../state/partition.ts';
-import { noteStepFailed, submitStep } from './steps.ts';
+import { mayAppendSteps, noteStepFailed, submitStep } from './steps.ts';
 
 /**
  * Gives a partition its first version, if that has entries outside the partition's range.
@@ -56,7 +56,7 @@ export async function dropCopies(replicas: Replicas, partition: Partition): Prom
   if (versionState === undefined) return;
   const stage = { version: versionState.facts.version, rangeVersion: keyRange.applied.version };
   try {
-    const found = await findForeignEntries(replicas, partition);
+    const found = await findInTurn(replicas, partition);
     const copies = found.entries.filter(({ isCopy }) => isCopy);
     for (let at = 0; at < copies.length; at += copiesMax)
       await submitConfine(replicas, partition, found, copies.slice(at, at + copiesMax));
@@ -69,6 +69,24 @@ export async function dropCopies(replicas: Replicas, partition: Partition): Prom
     if (isKommanderError(error)) return;
   }
   versionState.withoutCopies = stage;
+}
+
+/**
+ * After an upgrade, all partitions are due at once. Together, their searches would block the event
+ * loop, and their lists would fill the heap.
+ *
+ * @throws PARTITION_BUSY
+ */
+function findInTurn(replicas: Replicas, partition: Partition): Promise<ForeignEntries> {
+  const { serviceSteps } = replicas;
+  const finding = serviceSteps.lastCopySearch.then(() => {
+    if (!mayAppendSteps(replicas, partition))
+      throw partitionBusy(partition.id, 'this node can no longer append its steps');
+    return findForeignEntries(replicas, partition);
+  });
+  const forget = (): void => {};
+  serviceSteps.lastCopySearch = finding.then(forget, forget);
+  return finding;
 }
 
 /** @throws PARTITION_BUSY, UPGRADE_NEEDED; as `submitStep` */

@@ -33,6 +33,8 @@ export interface ServiceSteps<Partition> {
    * Resolves when the most recently queued dry run on this node has ended. They run one at a time.
    */
   lastDryRun: Promise<unknown>;
+  /** Likewise for the searches for copies of the entries of `initial`. */
+  lastCopySearch: Promise<unknown>;
   /** The running queries for the members' versions, by partition or machine; callers share them. */
   readonly surveys: Map<PartitionId | string, Promise<unknown>>;
   /** The dry run and the switches that this node is running. */
@@ -104,6 +106,7 @@ export function newServiceSteps<Partition>(): ServiceSteps<Partition> {
     isTryingHeld: false,
     dryRunsMs: 0,
     lastDryRun: Promise.resolve(),
+    lastCopySearch: Promise.resolve(),
     surveys: new Map(),
     migrations: new Set(),
     askedForStep: new Set(),
