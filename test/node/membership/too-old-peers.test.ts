@@ -84,6 +84,18 @@ test('nothing but gossip is taken from a node that is too old', async () => {
   });
 });
 
+test('a node without replicas is not ready between two that are too old', async () => {
+  await using cluster = await beside('');
+  await cluster.drive(cluster.node('a').setBalance({ paused: true }));
+  await cluster.drive(cluster.node('a').setMembers({ a: 'none' }));
+  await cluster.drive(cluster.node('a').waitForReady());
+  for (const nodeId of 'bc') await reopen(cluster, nodeId, tooOld(cluster));
+  await cluster.run(5 * electionMs);
+  await assert.rejects(cluster.drive(cluster.node('a').waitForReady({ timeoutMs: 1 })), {
+    message: /reaches no majority/,
+  });
+});
+
 test('the log names such a node once, and explain does not blame the network', async () => {
   await using cluster = await beside('c');
   await reopen(cluster, 'c', tooOld(cluster));

@@ -12,7 +12,7 @@ import { partitionIdsOf } from '../../../cluster/partition-map.ts';
 import { memberNamed } from '../../../cluster/roster.ts';
 import { Role } from '../../../raft/types.ts';
 import { standbyProblem } from '../../control/index.ts';
-import { connectedIds, isGettingReplicas } from '../../peers/index.ts';
+import { connectedPeers, isGettingReplicas, isTakingPart } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
 import {
   buildProblemOf,
@@ -176,7 +176,7 @@ function membershipProblem(api: Api, hasReplicas: boolean): string | undefined {
   // A node without replicas serves its clients through its peers. But while the partition map has
   // never changed, no partition is placed on some nodes only, so the node is meant to have them.
   if (map.version === 0) return 'the node has no replicas';
-  return 2 * (connectedIds(api.peers).length + 1) > roster.members.length
+  return 2 * (connectedPeers(api.peers).filter(isTakingPart).length + 1) > roster.members.length
     ? undefined
     : 'the node has no replicas, and reaches no majority of the members';
 }
