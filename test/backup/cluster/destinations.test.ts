@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { recordName, recordsPrefix, sequenceIn } from '../../../src/backup/format.ts';
 import { markLimits } from '../../../src/backup/marks.ts';
+import { oldestGeneration } from '../../../src/base/release.ts';
 import { metaKeys } from '../../../src/node/shared/formats/meta.ts';
 import { listBackup } from '../../../src/offline/backup/restorable-times.ts';
 import { systemClock } from '../../../src/time/system-clock.ts';
@@ -19,6 +20,7 @@ import {
   settingsFor,
   textsAt,
 } from '../../support/continuous-backups.ts';
+import { asGeneration } from '../../support/earlier-version.ts';
 import { type MemoryStore, memoryStore } from '../../support/memory-store.ts';
 import { type NodeCluster, nodeCluster } from '../../support/node-cluster.ts';
 
@@ -229,6 +231,18 @@ test('a cluster begins in a new place once all nodes name it, and can go back to
   await writeSlowly(cluster, 'ef');
   assert.deepEqual(await textsAt(first), 'abcdef'.split(''));
   for (const nodeId of cluster.nodeIds) assert.equal(await findingAt(cluster, nodeId), '');
+});
+
+test('a member that is too old does not keep a backup from beginning in a new place', async () => {
+  const [first, second] = [titled('first'), titled('second')];
+  await using cluster = await opened({ settings: settingsFor(first) });
+  await writeSlowly(cluster, 'a');
+  const transport = asGeneration(oldestGeneration - 1, cluster.network.transport());
+  await cluster.restart('c', { transport });
+  for (const nodeId of 'ab') await cluster.restart(nodeId, settingsFor(second));
+  await cluster.run(10_000);
+  assert.equal(backupOf(cluster)?.failure, undefined);
+  assert.deepEqual(await textsAt(second), ['a']);
 });
 
 for (const [what, ownNames, twinNames] of [
