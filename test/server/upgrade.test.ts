@@ -52,7 +52,7 @@ test('a node without the route is named, and an unsafe restart is exit code 1 (s
 
 test('--wait outlasts a node that starts and one that lags', async (t) => {
   const verdict = (isSafe: boolean): object => ({
-    nodes: [{ node: 'b', restart: { isSafe, unverified: ['c'] } }],
+    nodes: [{ node: 'b', restart: { isSafe } }],
   });
   const url = await scripted(t, [
     [503, refusal('SERVER_STARTING')],
@@ -60,5 +60,5 @@ test('--wait outlasts a node that starts and one that lags', async (t) => {
     [200, verdict(true)],
   ]);
   const { code, stdout } = await status(url, '--restart', 'b', '--wait', '600');
-  assert.deepEqual([code, stdout], [0, 'a restart of b is safe, unless c lags\n']);
+  assert.deepEqual([code, stdout], [0, 'a restart of b is safe\n']);
 });

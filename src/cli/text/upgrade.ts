@@ -47,9 +47,8 @@ export function cancelledText({ service, command, build }: Wire<CancelledTimersJ
   ]);
 }
 
-function verdictOf({ restart: { isSafe, reason, unverified } }: Wire<NodeJson>): string {
-  if (!isSafe) return `not safe: ${reason}`;
-  return unverified.length === 0 ? 'safe' : `safe, unless ${unverified.join(' or ')} lags`;
+function verdictOf({ restart: { isSafe, reason } }: Wire<NodeJson>): string {
+  return isSafe ? 'safe' : `not safe: ${reason}`;
 }
 
 const reasonTexts = {

@@ -1,6 +1,6 @@
-// Version 1 of the service, as release 0.4.0 has it. Stored logs are replayed with the code of this
-// folder, and it runs beside nodes of that release, so what it computes must never change. Queries
-// and findings write nothing, so `../machine.ts` adds those of the present version.
+// Version 1 of the service. Stored logs are replayed with the code of this folder, so what it
+// computes must never change. Queries and findings write nothing, so `../machine.ts` adds those of
+// the present version.
 
 import { command, type Refusal } from '../../../index.ts';
 import { inputs } from './inputs.ts';
