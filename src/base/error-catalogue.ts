@@ -179,7 +179,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
    * its id as DNS name, or pin its key.
    */
   WRONG_CERTIFICATE: permanent,
-  /** The peer supports no common protocol version. Upgrade it, or remove its `protocolVersionMax`. */
+  /** The peer has no common protocol version. Upgrade it, or remove its `protocolVersionMax`. */
   PROTOCOL_VERSION: permanent,
   /**
    * The other side did not authenticate, or its message was changed. Check secrets, certificates

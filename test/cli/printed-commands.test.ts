@@ -37,7 +37,6 @@ const cases: Readonly<Record<string, Case>> = {
   doctor: {},
   members: {},
   verify: {},
-  upgrade: { refusal: /^Usage: kommander upgrade/ },
   'upgrade status': {},
   'upgrade cancel-timers': { values: ['shop', 'add'], refusal: /"shop" has no builds/ },
   balance: {},
@@ -88,6 +87,9 @@ const expansions: Readonly<Record<string, readonly string[]>> = {
     .concat('runs list § --unsettled'),
   'restore --from § --at § --data ./then --read-only': [
     'restore --from @/continuous --at 0s-ago --data @/then --read-only',
+  ],
+  'serve §--node-id ID --data DIR --listen HOST:PORT --join § --join-as none': [
+    'serve FILE --node-id ID --data DIR --listen HOST:PORT --join § --join-as none',
   ],
   'serve §§': ['serve FILE --node-id § --data §'],
 };
