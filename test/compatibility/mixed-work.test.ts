@@ -78,7 +78,9 @@ test('workflows and queues run beside the last release, and after its upgrade (s
     for (const id of node.partitionIds()) await node.transferLeadership(id, leader, wait);
     await deploy();
   }
-  assert.deepEqual(versions(), [4, 6]);
+  const last = queue.work(() => new Promise(() => {}), { concurrency: 3, attempts: 100 });
+  await until('the stalled jobs have switched the recipes', () => versions().join() === '4,6');
+  await last.stop({ timeoutMs: 1 });
   for (const id of node.partitionIds().slice(1))
     assert.equal((await node.verify(id, wait)).outcome, 'equal');
 
