@@ -155,7 +155,7 @@ test('a program that has run with one object is refused, and gets its state back
       this.byPartition = JSON.parse(Buffer.from(await data.bytes()).toString()) as never;
     };
   }
-  const options = { data: temporaryDirectory(t), partitions: 2 };
+  const options = { data: temporaryDirectory(t), partitions: 2, trailingEntries: 0 };
   const asBefore = (machine: Counts) => ({
     ...options,
     stateMachine: () => new Proxy(machine, {}),
@@ -164,6 +164,14 @@ test('a program that has run with one object is refused, and gets its state back
     await using node = await open(t, asBefore(new Counts()));
     for (const id of [1, 1, 2]) await node.replicate(id, 'count', '');
     for (const id of [1, 2]) await node.checkpoint(id);
+    // A checkpoint resolves before its snapshot is stored, and closing would drop that snapshot.
+    // The log is compacted only afterwards.
+    await until(() =>
+      node
+        .status()
+        .partitions.slice(1)
+        .every(({ compactedIndex }) => compactedIndex > 0),
+    );
     await node.replicate(2, 'count', '');
   }
   const before = await storedIn(options.data);
