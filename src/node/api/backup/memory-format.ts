@@ -1,7 +1,6 @@
 // Encodes what nodes remember of a continuous backup (`memory.ts`): a summary, and the cuts
 // (recovery points) that are not uploaded yet. Both are sent to peers and stored in the metadata of
-// the log store. A cut names its map by version, because many cuts share one map. Earlier releases
-// ignore these keys of the metadata.
+// the log store. A cut names its map by version, because many cuts share one map.
 
 import type { KeptCut, Mark, Stamp, Summary, VersionNeed } from '../../../backup/memory.ts';
 import { must } from '../../../base/assert.ts';

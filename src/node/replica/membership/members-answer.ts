@@ -181,17 +181,13 @@ export function answerIn({ refused }: ProposeResponseItem): LeaderAnswer | undef
   } = refused?.details ?? {};
   if (!isNodeList(voters) || !isNodeList(learners) || !isNodeList(caughtUp)) return undefined;
   if (typeof index !== 'number' || typeof rosterVersion !== 'number') return undefined;
-  const readmitted = isNodeList(readmitting) ? readmitting : [];
+  if (!isNodeList(readmitting) || !isNodeList(returning)) return undefined;
   return {
     voters,
     learners,
     caughtUp,
-    readmitting: readmitted,
-    // Earlier releases do not send `returning`, so it is inferred. The readmission of a former
-    // learner is over after one step, so a learner that is still being readmitted was a voter.
-    returning: isNodeList(returning)
-      ? returning
-      : readmitted.filter((nodeId) => learners.includes(nodeId) && !voters.includes(nodeId)),
+    readmitting,
+    returning,
     index,
     rosterVersion,
     isJoint: joint === true,

@@ -52,7 +52,7 @@ export interface Meters {
   leaderChanges: number;
   /** Commands at which a typed machine's `apply` threw an error. */
   applyBugs: number;
-  /** The calls of services, through handles and the HTTP port. Earlier releases have none. */
+  /** The calls of services, through handles and the HTTP port. */
   services?: OperationMeter[];
 }
 

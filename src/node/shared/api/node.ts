@@ -454,7 +454,7 @@ export interface KommanderNode
    * await node.setMembers({ c: 'removed', d: 'voter' });
    * @throws INVALID_ARGUMENT, UNKNOWN_NODE, UNKNOWN_PARTITION nothing was changed; correct the call
    * @throws MEMBERSHIP_REFUSED nothing was changed: a partition would have no voter, a majority of
-   *   its new voters is not reachable, or a node runs an earlier version
+   *   its new voters is not reachable, or a node's release is too old
    * @throws NO_LEADER nothing was changed; retry
    * @throws MEMBERSHIP_TIMEOUT, ABORTED, NODE_CLOSED what was done stays; call again to continue
    * @see dissertation 4.2.1, 4.3

@@ -47,8 +47,7 @@ interface BackupPosition {
 
 /**
  * A snapshot may be older than its backup's recovery point. The file then ends with a part of this
- * name, which holds the entries up to that point as runs (encoded blocks). Earlier releases save
- * such a backup, and refuse to restore it.
+ * name, which holds the entries up to that point as runs (encoded blocks).
  */
 export const entriesPart = 'entries';
 

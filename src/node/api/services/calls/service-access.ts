@@ -198,10 +198,8 @@ export function directDestination(
 }
 
 /**
- * Encodes the entry of a command, in the binary form if that is safe. A replica of an earlier
- * release would silently ignore such an entry. So the form is used only once the partition has
- * upgraded its journal (its stored events) to a later format: those replicas stop at the entry of
- * that upgrade, and never see what follows.
+ * Encodes the entry of a command. The binary form belongs to the later format of the journal (the
+ * partition's stored events), so a partition with the first format gets the text form.
  *
  * @throws INVALID_ARGUMENT
  */
