@@ -3,7 +3,7 @@
 import { must } from '../../src/base/assert.ts';
 import { decodeAnswer, encodeAnswer } from '../../src/node/control/gossip/direct-requests.ts';
 import type { Transport } from '../../src/ports/transport.ts';
-import { gossiping } from '../../src/testing/simulation/faults/releases.ts';
+import { gossiping } from '../../src/testing/simulation/processes/releases.ts';
 
 /** Names this generation in the gossip, and in the answers to nodes that look for a cluster. */
 export function asGeneration(generation: number, transport: Transport): Transport {

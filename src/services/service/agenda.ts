@@ -10,7 +10,7 @@ import { latestCodeIds } from './code-ids.ts';
 import { workflowsKey } from './commands.ts';
 import { isGuardWanted } from './consumers.ts';
 import { isCrowdedByRefusals } from './earlier/journal-upgrade.ts';
-import { blockingConsumerOf, isSweepWanted } from './journal.ts';
+import { blockingConsumerOf, isSweepWanted, journalBoundsOf } from './journal.ts';
 import { isJournalUpgraded } from './journal-watermarks.ts';
 import { isBlockedByOutbox } from './messages/outgoing-messages.ts';
 import { sheddableBytesOf } from './shedding.ts';
@@ -107,7 +107,8 @@ function dropsCommand({ former, commands }: Version): boolean {
 /** Whether the journal has the newer format, should get it now, or keeps the earlier format. */
 function journalStage({ store, isUpgradeAsked }: Replica, version: Version): JournalStage {
   if (isJournalUpgraded(store.header.marks)) return 'upgraded';
-  return isUpgradeAsked || isCrowdedByRefusals(store, version) ? 'wanted' : 'earlier';
+  const { bytesMax } = journalBoundsOf(version);
+  return isUpgradeAsked || isCrowdedByRefusals(store, bytesMax) ? 'wanted' : 'earlier';
 }
 
 /** Whether the partition leaves `version` only when a caller needs a later one. */

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { oldestGeneration, ownGeneration, releaseVersion } from '../../../src/base/release.ts';
 import type { UpgradeStatus } from '../../../src/index.ts';
 import { featureNames, features, noteOwnExpiry } from '../../../src/node/peers/index.ts';
-import { gossiping } from '../../../src/testing/simulation/faults/releases.ts';
+import { gossiping } from '../../../src/testing/simulation/processes/releases.ts';
 import { joinAll, joinsEnd, membersOf, rosterOf, through } from '../../support/changing-cluster.ts';
 import { counterCluster } from '../../support/counter-cluster.ts';
 import { asGeneration } from '../../support/earlier-version.ts';

@@ -1,10 +1,8 @@
 // A journal that is not *upgraded* has one limit for events and refusals together, and keeps no
 // attempts or failed records. This file decides what it refuses, and when it needs the upgrade.
 
-import { journalBoundsOf } from '../journal.ts';
 import { isJournalUpgraded } from '../journal-watermarks.ts';
 import type { ServiceStore } from '../store.ts';
-import type { Version } from '../versions.ts';
 
 /** The steps of a consumer that only an upgraded journal accepts. */
 const upgradedKinds: readonly unknown[] = ['configure', 'exchange', 'settle'];
@@ -18,7 +16,7 @@ export function needsUpgradedJournal({ header }: ServiceStore, step: unknown): b
 }
 
 /** Whether refusals take so much space that the journal should be upgraded. */
-export function isCrowdedByRefusals({ journal }: ServiceStore, version: Version): boolean {
-  const crowdingBytes = journalBoundsOf(version).bytesMax / 16;
+export function isCrowdedByRefusals({ journal }: ServiceStore, bytesMax: number): boolean {
+  const crowdingBytes = bytesMax / 16;
   return journal.byteCount > crowdingBytes && journal.tally.bytes.refusal > crowdingBytes;
 }

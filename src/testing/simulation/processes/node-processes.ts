@@ -24,7 +24,6 @@ import { checkRemoved } from '../checks/fleet.ts';
 import { siteOptions } from '../checks/placement.ts';
 import { checkMaps } from '../checks/ranges.ts';
 import { countShortcut, noteMade } from '../checks/shortcuts.ts';
-import { releaseOptions } from '../faults/releases.ts';
 import type { CoverageState } from '../plan/coverage.ts';
 import { oneOf, randomStreamOf } from '../plan/options.ts';
 import { drawnPriority } from '../plan/regions.ts';
@@ -47,6 +46,7 @@ import {
 import { delayedWal } from './delayed-wal.ts';
 import { entranceOptions } from './entrances.ts';
 import { logListeners, machineOptions, noteMembers, noteSkipToCheckpoint } from './machines.ts';
+import { releaseOptions } from './releases.ts';
 import { skipIfOrdered, tryOrderSkip } from './skip-operator.ts';
 
 /** Begins a process on a host that has none. */

@@ -1,6 +1,6 @@
-// A simulated fault: each start of a node runs a release that is drawn at random. The code is the
-// same, but its peers hear another generation, so the features of this release come and go, and a
-// node that is too old is cut off.
+// Lets each start of a node run a release that is drawn at random. The code is the same, but its
+// peers hear another generation, so the features of this release come and go, and a node that is
+// too old is cut off.
 
 import { oldestGeneration, ownGeneration } from '../../../base/release.ts';
 import { levelOf } from '../../../node/peers/index.ts';
