@@ -5,7 +5,7 @@ import { notesOf } from '../../base/error-notes.ts';
 import { isKommanderError, type KommanderError } from '../../base/errors.ts';
 import { portAdvice } from '../../base/http-errors.ts';
 import {
-  oldestGeneration,
+  isGenerationTooOld,
   ownGeneration,
   releaseVersion,
   tooOldAdvice,
@@ -47,7 +47,7 @@ export function judgeReplies(options: ServeOptions, replies: readonly Reply[]): 
     if (isKommanderError(answer) || answer.nodeId === options.nodeId) continue;
     const { nodeId: peer, about } = answer;
     releases.push([peer, releaseText(about.release, about.generation)]);
-    if (about.generation < oldestGeneration) tooOldIds.push(peer);
+    if (isGenerationTooOld(about.generation)) tooOldIds.push(peer);
     const errorMs = tookMs / 2;
     clocks.push({ peer, aheadMs: about.wallMs - askedAtMs - errorMs, errorMs });
   }

@@ -2,7 +2,6 @@
 // peer. A lane is a traffic class (control, bulk or snapshot) with its own connection.
 
 import { randomInt } from 'node:crypto';
-import { invalidOption } from '../../base/errors.ts';
 import {
   aFunction,
   type OptionTable,
@@ -112,6 +111,7 @@ export const transportOptionTable: OptionTable<PublicSettings> = {
     min: protocolVersionMin,
     max: protocolVersionMax,
     byDefault: protocolVersionMax,
+    advice: 'this release lacks protocol 1: remove the option, on every node',
     allowsNull: true,
   },
   seed: {
@@ -125,11 +125,6 @@ export const transportOptionTable: OptionTable<PublicSettings> = {
 /** @throws INVALID_OPTION */
 export function checkedOptions(given: NetworkTransportOptions & UnaskedPort): NetworkSettings {
   const { _isUnasked, ...options } = ownOptions(given, Object.keys(transportOptionTable));
-  if (options.protocolVersionMax === 1)
-    throw invalidOption(
-      'protocolVersionMax',
-      'is 1, but this release lacks protocol 1: remove the option, on every node',
-    );
   const settings = settingsOf(transportOptionTable, options, { owner: 'a transport' });
   return {
     ...settings,
