@@ -135,6 +135,11 @@ export type LeaderStep =
    */
   | { readonly kind: 'guard' }
   | ConfineStep
+  /**
+   * From now on, a command that fails changes nothing, and one with a key fails at other keys. A
+   * partition without a version first begins as by `journal`. 0.12.0 stops at this step.
+   */
+  | { readonly kind: 'transact'; readonly version: number }
   /** Drops half of the data of this rank in `_sheddableBytes`, within `sheddingMs`. */
   | { readonly kind: 'shed'; readonly rank: number }
   /** A `fire` becomes this when some of its timers are skipped. See also `statementLimitStep`. */
@@ -232,6 +237,7 @@ export const serviceStepCodec: Codec<LeaderStep> = versioned(
       keys: record<OwnKeys>({ fromHash: whole, endHash: whole, keyRouting: choice(keyRoutings) }),
       copies: list(record<InitialCopy>({ id: text, digest: text }), copiesMax),
     },
+    transact: { version: whole },
   }),
 );
 

@@ -45,13 +45,18 @@ export interface Header extends LogTime {
   /** The partition's range. Absent until the step `confine`, which most services never need. */
   keys?: OwnKeys;
   /**
+   * Absent while a failed command keeps its changes in memory, and any command may change the data
+   * of other keys, as up to format 6 and in 0.12.0.
+   */
+  hasTransactions?: true;
+  /**
    * The id of the bundled (frozen) code that has applied the last entry. A merge clears it until
    * the next entry.
    */
   code?: { readonly version: number; readonly id: string };
 }
 
-export const formatMax = 6;
+export const formatMax = 7;
 
 /**
  * The format of a snapshot or database, which says what rules its timers and its journal follow.
@@ -59,6 +64,7 @@ export const formatMax = 6;
  */
 export function formatOf(header: Header): number {
   const { keepsFailedTimers, ordersFailedTimers, guardsConsumers, marks } = header;
+  if (header.hasTransactions) return 7;
   if (header.keys) return 6;
   if (guardsConsumers) return 5;
   if (marks.sweeps) return 4;
@@ -123,6 +129,7 @@ export function mergedHeader(
   const keepsFailedTimers = target.keepsFailedTimers ?? source.keepsFailedTimers;
   const ordersFailedTimers = target.ordersFailedTimers ?? source.ordersFailedTimers;
   const guardsConsumers = target.guardsConsumers ?? source.guardsConsumers;
+  const hasTransactions = target.hasTransactions ?? source.hasTransactions;
   const keys = target.keys && {
     ...target.keys,
     fromHash: Math.min(target.keys.fromHash, merge.range.fromHash),
@@ -140,6 +147,7 @@ export function mergedHeader(
       ...(ordersFailedTimers && { ordersFailedTimers }),
       ...(guardsConsumers && { guardsConsumers }),
       ...(keys && { keys }),
+      ...(hasTransactions && { hasTransactions }),
     },
     delaysMs: [time.timeMs - targetTime.timeMs, time.timeMs - sourceTime.timeMs],
   };
