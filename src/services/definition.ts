@@ -107,8 +107,8 @@ export interface SharedDefinition<State, Command, Result, Earlier> {
   readonly frees?: (command: NoInfer<Command>) => boolean;
   /**
    * What happens when a command throws, or an entry is not a command. With `reject` (default), the
-   * caller gets COMMAND_FAILED, the changes made in memory so far stay, and the replicas go on.
-   * With `stop`, the replica stops with APPLY_FAILED.
+   * caller gets COMMAND_FAILED, and the replicas go on. The command is undone, except with `apply`
+   * or a `stateCodec`. With `stop`, the replica stops with APPLY_FAILED.
    */
   readonly onError?: 'reject' | 'stop';
   /**

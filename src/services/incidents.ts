@@ -44,6 +44,13 @@ export const unmovableTexts: Readonly<Record<Unmovable, Record<'error' | 'advice
   },
 };
 
+/** The same for a slow query on a state in memory, which may owe its time to its views. */
+export const viewsText: Readonly<Record<'error' | 'advice', string>> = {
+  error: 'it is guarded against writes, which slows down a large scan',
+  advice:
+    'If the query changes nothing, `query({ unguarded: true }, …)` makes a scan several times faster. Otherwise let it read less: it holds the node.',
+};
+
 /**
  * Work that has taken at least `thresholds.slowMs`, or `unmovableMs` for a query whose own code
  * keeps it from moving to a reader process.
@@ -60,6 +67,8 @@ export interface SlowWork extends SlowStatement {
   /** It has not ended, and will be reported again when it does. */
   readonly isRunning?: boolean;
   readonly unmovable?: Unmovable | undefined;
+  /** The query has read the state through views (`views/views.ts`). */
+  readonly hasViews?: boolean;
 }
 
 /** A mistake in a query: an error such as a TypeError, or an answer that is not data. */

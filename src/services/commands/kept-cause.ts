@@ -7,6 +7,7 @@ import { types } from 'node:util';
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { UntypedKommanderError } from '../../base/errors.ts';
 import { builtInOf } from '../../base/json-flaws.ts';
+import { presentOf } from '../views/present.ts';
 import { errorClassOf, propertyOf, reasonOf } from './thrown.ts';
 
 /** JSON is stored as is. Other values, and objects with a key `$`, become `{ $: kind, value }`. */
@@ -62,7 +63,8 @@ export function deserializeCause(stored: unknown, depth = 0): unknown {
   return kind === 'Map' ? new Map(items.filter(Array.isArray) as [unknown, unknown][]) : undefined;
 }
 
-function storedValue(value: unknown, walk: Walk): StoredValue | undefined {
+function storedValue(given: unknown, walk: Walk): StoredValue | undefined {
+  const value = presentOf(given);
   walk.remainingSize -= valueSize + (typeof value === 'string' ? value.length : 0);
   if (walk.remainingSize < 0) return undefined;
   if (typeof value !== 'object') return storedPrimitive(value, walk);

@@ -5,7 +5,7 @@ import { thresholds } from '../../base/thresholds.ts';
 import type { SlowWork } from '../incidents.ts';
 import type { Instance } from '../instance.ts';
 
-type WorkDescription = Pick<SlowWork, 'kind' | 'name' | 'unmovable'>;
+type WorkDescription = Pick<SlowWork, 'kind' | 'name' | 'unmovable' | 'hasViews'>;
 
 /** Reports work that has just ended, if it was slow. */
 export function reportIfSlow(
@@ -13,11 +13,18 @@ export function reportIfSlow(
   what: WorkDescription,
   heldMs: number,
 ): void {
-  const { kind, name, unmovable } = what;
+  const { kind, name, unmovable, hasViews } = what;
   const isAvoidable = unmovable !== undefined && unmovable !== 'process';
   if (heldMs < (isAvoidable ? thresholds.unmovableMs : thresholds.slowMs)) return;
   const { partitionId = 0, onIncident, slowStatement } = instance;
-  const work = { kind, name, partitionId, elapsedMs: heldMs, heldMs };
+  const work = {
+    kind,
+    name,
+    partitionId,
+    elapsedMs: heldMs,
+    heldMs,
+    ...(hasViews && { hasViews }),
+  };
   onIncident?.({ ...work, ...(unmovable && { unmovable }), ...slowStatement?.() });
 }
 

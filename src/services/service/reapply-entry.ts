@@ -11,8 +11,8 @@ import { SchemaRunner } from './messages/schema-runner.ts';
 /** @returns as `applyEntry` */
 export function repeatEntry(replica: Replica, entry: CommittedEntry): unknown {
   const { versions, store } = replica;
-  const { machine } = replica.instance;
-  const instance = { machine, state: store.state, outcomes: noOutcomes() };
+  const { machine, read } = replica.instance;
+  const instance = { machine, read, state: store.state, outcomes: noOutcomes() };
   const silentReplica = {
     versions,
     store,

@@ -1,7 +1,8 @@
 // Estimates how much free heap a state in memory needs, so that the node can refuse writes before
-// it runs out. Three things need heap beyond the state itself: a snapshot, a restore, and the next
-// growth of the largest collection. Walking the whole state would take too long. So the estimate
-// comes from a bounded sample, corrected by a `Measure`: what the last complete walk has counted.
+// it runs out. Three things need heap for a moment: a snapshot, a restore, and the next growth of
+// the largest collection. The views that a scan keeps (`../views/`) come on top, because they stay.
+// Walking the whole state would take too long. So the estimate comes from a bounded sample,
+// corrected by a `Measure`: what the last complete walk has counted.
 //
 // To preserve shared references, a snapshot *remembers* objects in a Map: the first
 // `firstCountMax`, and after them each *look-alike*, an object with the same fingerprint (shallow
@@ -28,6 +29,14 @@ export interface Measure {
   readonly largest: WeakRef<object> | undefined;
 }
 
+/** What a replica knows of the views that its calls have kept. */
+export interface KeptViews {
+  /** How many of the state's objects may lack one. */
+  unviewedCountOf(objectCount: number): number;
+}
+
+/** A kept view with its field. That of a frozen object has a copy, and an entry in a WeakMap. */
+const viewBytes = { extensible: 72, locked: 320 } as const;
 /** A snapshot's heap per queued object, and per object remembered in a Map that is 2/3 full. */
 const queuedBytes = 8;
 const rememberedBytes = 42;
@@ -89,8 +98,8 @@ export function* restoredMeasureOf(state: object, table: ReadTable): Steps<Measu
 
 /**
  * `spareHeapBytes` is the most that a snapshot in the default encoding, a restore or a collection's
- * growth may need. `imminentHeapBytes` is the part of it that the next entries will allocate in one
- * piece. Takes bounded time.
+ * growth may need after a scan. `imminentHeapBytes` is the part of it that the next entries will
+ * allocate in one piece. Takes bounded time.
  *
  * @param commandCount the commands applied since the state was created or restored
  */
@@ -98,6 +107,7 @@ export function heapNeedsOf(
   state: object,
   measure: Measure | undefined,
   commandCount: number,
+  views?: KeptViews,
 ): { readonly spareHeapBytes: number; readonly imminentHeapBytes: number } {
   const sample = sampleOf(state, commandCount);
   const { objectCount = 1, sampledCount = 1 } = measure ?? {};
@@ -120,8 +130,11 @@ export function heapNeedsOf(
   const snapshotBytes = count * queuedBytes + rememberedCount * rememberedBytes + growthBytes / 2;
   // A restore fills collections of objects last, so they double while the rest is already there.
   const restoreBytes = count * restoredBytes + Math.max(...looked.map(presentBytesOf)) / 2;
+  const scanBytes = ((views?.unviewedCountOf(count) ?? 0) * sample.viewBytes) / sample.objectCount;
   return {
-    spareHeapBytes: Math.ceil(Math.max(growthBytes, snapshotBytes, restoreBytes)),
+    spareHeapBytes: Math.ceil(
+      Math.max(restoreBytes, scanBytes + Math.max(growthBytes, snapshotBytes)),
+    ),
     imminentHeapBytes: Math.max(...looked.map(imminentBytesOf)),
   };
 }
@@ -149,13 +162,16 @@ export function growthHeapOf(state: object, commandCount: number): number {
 function sampleOf(
   state: object,
   commandCount = 0,
-): { objectCount: number; growthBytes: number; inspected: object[] } {
+): { objectCount: number; growthBytes: number; viewBytes: number; inspected: object[] } {
   const weights = new Map([[state, 1]]);
   let objectCount = 0;
   let growthBytes = 0;
+  let allViewBytes = 0;
   const inspected: object[] = [];
   for (const [object, weight] of weights) {
     objectCount += weight;
+    allViewBytes +=
+      weight * (Object.isExtensible(object) ? viewBytes.extensible : viewBytes.locked);
     if (inspected.length === sampledObjectsMax) continue;
     inspected.push(object);
     const { values, count } = valuesOf(object);
@@ -171,7 +187,7 @@ function sampleOf(
         weights.set(value, valueWeight);
     }
   }
-  return { objectCount, growthBytes, inspected };
+  return { objectCount, growthBytes, viewBytes: allViewBytes, inspected };
 }
 
 /** Some values of an object, and how many it has. */

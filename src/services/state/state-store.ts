@@ -26,6 +26,7 @@ import { tableOf, type WrittenTable } from '../table/writer.ts';
 import {
   growthHeapOf,
   heapNeedsOf,
+  type KeptViews,
   type Measure,
   measureOf,
   restoredMeasureOf,
@@ -64,7 +65,7 @@ export interface StateStore<State> {
   /** Must be called before the state changes. */
   noteChange(): void;
   /** @param commandCount the commands applied since the state was created or restored */
-  memoryUse(state: State | undefined, commandCount: number): MemoryUse;
+  memoryUse(state: State | undefined, commandCount: number, views?: KeptViews): MemoryUse;
 }
 
 /** A state as it was, whatever is applied to it later. */
@@ -170,10 +171,11 @@ export function tableStore<State extends object>(isCompared: boolean): StateStor
     noteChange() {
       snapshotDigest = undefined;
     },
-    memoryUse(state, commandCount) {
-      if (state !== undefined)
-        return { stateBytes, ...heapNeedsOf(state, measure, commandCount), _isTiny: isTiny(state) };
-      return { stateBytes, spareHeapBytes: 0, imminentHeapBytes: reader?.imminentHeapBytes ?? 0 };
+    memoryUse(state, commandCount, views) {
+      if (state === undefined)
+        return { stateBytes, spareHeapBytes: 0, imminentHeapBytes: reader?.imminentHeapBytes ?? 0 };
+      const needs = heapNeedsOf(state, measure, commandCount, views);
+      return { stateBytes, ...needs, _isTiny: isTiny(state) };
     },
   };
 }

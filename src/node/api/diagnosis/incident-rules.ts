@@ -5,7 +5,7 @@
 
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, listed } from '../../../base/wording.ts';
-import { unmovableTexts } from '../../../services/incidents.ts';
+import { unmovableTexts, viewsText } from '../../../services/incidents.ts';
 import type { Finding } from '../../shared/index.ts';
 import type { Facts, IncidentReport } from './facts.ts';
 import { partitionFields } from './partition-rules.ts';
@@ -61,7 +61,7 @@ function verdictOn(report: IncidentReport): Verdict {
         severity,
         summary: `the query ${name} of ${machine} ${unmovable || heldMs >= thresholds.slowMs ? holding : `${time}, which delays only its callers`}`,
         nextStep: advice(
-          unmovable?.advice ??
+          (report.error === viewsText.error ? viewsText : unmovable)?.advice ??
             'Let the query read less, and leave long computations to its caller: they hold the node.',
         ),
       };

@@ -7,7 +7,7 @@
 import { choice, flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
 import { thresholds } from '../../../base/thresholds.ts';
 import { machineField } from '../../../cluster/partition-map.ts';
-import { type Incident, unmovableTexts } from '../../../services/incidents.ts';
+import { type Incident, unmovableTexts, viewsText } from '../../../services/incidents.ts';
 import type { Topic } from '../../peers/index.ts';
 import { messageText, nowMs } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
@@ -46,13 +46,14 @@ export function noteIncident(api: Api, incident: Incident): void {
     const fields = { query: name, ...commonFields, error, stack: error.stack };
     return observe({ level: 'error', name: 'query-bug', fields });
   }
-  const { elapsedMs, heldMs, statement, plan, unmovable } = incident;
+  const { elapsedMs, heldMs, statement, plan, unmovable, hasViews } = incident;
   const fields = {
     ...commonFields,
     elapsedMs: Math.round(elapsedMs),
     heldMs: Math.round(heldMs),
     ...(isRunning && { isRunning }),
     ...(unmovable !== undefined && { unmovable }),
+    ...(hasViews && { advice: viewsText.advice }),
     ...(statement !== undefined && { statement }),
     ...(plan !== undefined && { plan }),
   };
@@ -70,7 +71,7 @@ export function incidentReports(api: Api): IncidentReport[] {
     const agoMs = Math.round(nowMs(api) - atMs);
     if (agoMs >= (kind === 'query-bug' ? thresholds.bugMs : thresholds.slowToldMs)) return [];
     const slow = kind === 'query-bug' ? undefined : last;
-    const obstacle = slow?.unmovable && unmovableTexts[slow.unmovable].error;
+    const reason = slow?.unmovable ? unmovableTexts[slow.unmovable] : slow?.hasViews && viewsText;
     return {
       nodeId: api.settings.nodeId,
       kind,
@@ -84,7 +85,7 @@ export function incidentReports(api: Api): IncidentReport[] {
       isRunning: slow?.isRunning ?? false,
       statement: slow?.statement,
       plan: slow?.plan,
-      error: kind === 'query-bug' ? errorText(last.error) : obstacle,
+      error: kind === 'query-bug' ? errorText(last.error) : reason ? reason.error : undefined,
     };
   });
 }

@@ -240,9 +240,8 @@ export function typedRoute<State, Command, Result, Queries>(
           if (owner.isMerged(id)) throw partitionMoved(id);
           const instance = instanceFor(owner, id, machine);
           restoring = instance.restoring;
-          return (
-            restoring ?? detached(instance, reader(instance.state as State, owner.indexOf(id)))
-          );
+          const ask = (state: unknown): unknown => reader(state as State, owner.indexOf(id));
+          return restoring ?? detached(instance, instance.read(ask));
         }, options);
         // If the state was being restored from a snapshot, `reader` was not called, and the read
         // has only waited for the restore. It then begins again, with a new check of its

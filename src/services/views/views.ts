@@ -1,0 +1,193 @@
+// Gives each object of a state its *view*: a `Proxy` through which commands and queries use it. The
+// state holds only the real (*raw*) objects, so snapshots, splits and migrations never meet a view.
+//
+// Within a call, an object has one view, so `===` works. The views of a call that needs few end
+// with it. Those of a scan are kept on their objects, so that the next scan makes none. Which views
+// are kept differs between replicas, and so must never change what a call does.
+
+import { types } from 'node:util';
+import { builtInOf } from '../../base/json-flaws.ts';
+import { isObject } from '../../base/plain-object.ts';
+import { call, type Fields } from './call.ts';
+import { Lender } from './lent-fields.ts';
+import { saveBytes, saveDate } from './saved-values.ts';
+import { hashValue } from './write-hash.ts';
+
+export type Kind = 'Object' | 'Array' | 'Map' | 'Set';
+export type Handlers = Readonly<Record<Kind, ProxyHandler<never>>>;
+
+/** A view answers this key with its raw object. */
+export const rawKey: unique symbol = Symbol('raw');
+
+/** A call on one record needs fewer views, and so leaves nothing on the heap. */
+export const briefCountMax = 16;
+/** Up to this many objects that a command has added, a search is quicker than a Set. */
+const searchedCountMax = 16;
+
+let handlers: Handlers;
+
+/** The handlers make further views, so this file cannot import them. */
+export function setHandlers(given: Handlers): void {
+  handlers = given;
+}
+
+class Kept extends Lender {
+  readonly #view: object;
+
+  constructor(raw: object, view: object) {
+    super(raw);
+    this.#view = view;
+  }
+
+  static viewOf(raw: object): object | undefined {
+    return #view in raw ? raw.#view : undefined;
+  }
+}
+
+/** JavaScript may come to refuse a private field to an object that is not extensible. */
+const sealedViews = new WeakMap<object, object>();
+const frozenViews = new WeakMap<object, object>();
+/** For a frozen object, the target of its view while that target still holds raw objects. */
+const unfilledTargets = new WeakMap<object, Fields>();
+
+/** What the application's code gets for a value of the state. */
+export function viewOf<Value>(value: Value): Value {
+  if (typeof value !== 'object' || value === null) return value;
+  if (call.added.length > 0 && isAdded(value)) return value;
+  // A migration may have frozen an object since its view was kept.
+  if (!Object.isExtensible(value)) return lockedViewOf(value) as Value;
+  return (Kept.viewOf(value) ?? briefViewOf(value)) as Value;
+}
+
+/** The raw object of a view; any other value itself. */
+export function rawOf<Value>(value: Value): Value {
+  if (typeof value !== 'object' || value === null) return value;
+  const raw = (value as Fields)[rawKey];
+  // An object whose prototype is a view inherits the answer.
+  return raw !== undefined && types.isProxy(value) ? (raw as Value) : value;
+}
+
+/** What goes into `container`, under `key`, for a value that a command writes. */
+export function stored(value: unknown, container: object, key: unknown): unknown {
+  hashValue(value);
+  if (!isObject(value)) return value;
+  const raw = rawOf(value);
+  if (raw === value) {
+    call.added.push(raw);
+    call.addedSet?.add(raw);
+    call.places.push(container, key);
+  }
+  return raw;
+}
+
+function isAdded(object: object): boolean {
+  if (call.added.length <= searchedCountMax) return call.added.includes(object);
+  call.addedSet ??= new Set(call.added);
+  return call.addedSet.has(object);
+}
+
+function briefViewOf(raw: object): object {
+  const { brief } = call;
+  const isScan = brief.length > 2 * briefCountMax;
+  if (!isScan)
+    for (let at = 0; at < brief.length; at += 2)
+      if (brief[at] === raw) return brief[at + 1] as object;
+  const kind = kindOf(raw);
+  if (kind === undefined) return saved(raw);
+  const view = new Proxy(raw as never, handlers[kind]);
+  if (isScan || call.kind === 'none') keep(raw, view);
+  else if (brief.push(raw, view) > 2 * briefCountMax)
+    for (let at = 0; at < brief.length; at += 2) keep(brief[at] as object, brief[at + 1] as object);
+  return view;
+}
+
+function keep(raw: object, view: object): void {
+  if (Kept.viewOf(raw) !== undefined || !Object.isExtensible(raw)) return;
+  new Kept(raw, view);
+  call.unviewedCount -= 1;
+}
+
+/** Undefined for a Date, for bytes, and for what is not data. */
+export function kindOf(object: object): Kind | undefined {
+  const prototype = Object.getPrototypeOf(object) as object | null;
+  if (prototype === Object.prototype) return 'Object';
+  if (prototype === Array.prototype) return Array.isArray(object) ? 'Array' : undefined;
+  if (prototype === Map.prototype) return 'Map';
+  if (prototype === Set.prototype) return 'Set';
+  if (prototype === Date.prototype || ArrayBuffer.isView(object)) return undefined;
+  // `object.__proto__` gives the prototype of a class, which is no part of the state.
+  if (prototype === null) return builtInOf(object) === undefined ? 'Object' : undefined;
+  // The object is of another realm, such as that of Jest, or has data as its prototype.
+  const name = builtInOf(prototype);
+  if (name === 'Object' || name === 'Array' || name === 'Map' || name === 'Set') return name;
+  return prototype.constructor?.prototype === prototype ? undefined : 'Object';
+}
+
+function saved(raw: object): object {
+  if (types.isDate(raw)) saveDate(raw);
+  else if (types.isUint8Array(raw)) saveBytes(raw);
+  return raw;
+}
+
+function lockedViewOf(raw: object): object {
+  const view = lastingViewOf(raw);
+  if (view === raw) return saved(raw);
+  const target = unfilledTargets.get(raw);
+  if (target !== undefined) fill(raw, target);
+  return view;
+}
+
+/** The view of an object, which is kept. For a frozen object, it may still be unfilled. */
+function lastingViewOf(raw: object): object {
+  const kind = kindOf(raw);
+  if (kind === undefined) return raw;
+  if (Object.isExtensible(raw)) {
+    const view = Kept.viewOf(raw) ?? briefViewOf(raw);
+    keep(raw, view);
+    return view;
+  }
+  const known = frozenViews.get(raw);
+  if (known !== undefined) return known;
+  // The entries of a frozen Map or Set can still change.
+  const isFrozen = (kind === 'Object' || kind === 'Array') && Object.isFrozen(raw);
+  const views = isFrozen ? frozenViews : sealedViews;
+  if (!views.has(raw)) {
+    views.set(raw, isFrozen ? frozenViewOf(raw) : new Proxy(raw as never, handlers[kind]));
+    call.unviewedCount -= 1;
+  }
+  return views.get(raw) as object;
+}
+
+/**
+ * A proxy of a frozen object must answer with the very values of its target. So its target is a
+ * frozen copy that holds views. It is filled when the view is first handed out, because filling the
+ * copies of all frozen objects below it at once would recurse.
+ */
+function frozenViewOf(raw: object): object {
+  if (!Object.values(raw).some(isObject)) return raw;
+  const target = shallowCopyOf(raw) as Fields;
+  unfilledTargets.set(raw, target);
+  return new Proxy(target, {
+    get(_, name) {
+      if (name === rawKey) return raw;
+      // This fills a frozen value, and saves a Date.
+      viewOf((raw as Fields)[name]);
+      return target[name];
+    },
+  });
+}
+
+function fill(raw: object, target: Fields): void {
+  for (const [name, value] of Object.entries(raw))
+    if (isObject(value)) Reflect.set(target, name, lastingViewOf(value));
+  Object.freeze(target);
+  unfilledTargets.delete(raw);
+}
+
+/** An array or object with the same properties and prototype, which is not locked. */
+export function shallowCopyOf(object: object): object {
+  if (Array.isArray(object)) return Object.assign(new Array(object.length), object);
+  const prototype = Object.getPrototypeOf(object) as object | null;
+  const copy = { ...object };
+  return prototype === Object.prototype ? copy : (Object.setPrototypeOf(copy, prototype) as object);
+}

@@ -1,0 +1,31 @@
+// Hashes what a command writes, so that replicas notice a difference which no result shows. Its
+// time must not grow with a value that the command has only extended, such as a long text.
+
+import { crc32 } from 'node:zlib';
+import { withNumber, withText, withWord } from '../data/quick-hash.ts';
+import { call } from './call.ts';
+
+/** Of a longer text, only the length counts, and of a longer byte array also its beginning. */
+export const hashedLengthMax = 4_096;
+
+/** Arbitrary, and large so that they differ from the small numbers that a state tends to have. */
+const salts = { true: 0x6a09_e667, false: 0x3c6e_f372, other: 0x510e_527f } as const;
+
+/** All objects count alike. The contents of new ones are hashed at the commit. */
+export function hashValue(value: unknown): void {
+  const { hash } = call;
+  if (typeof value === 'number') call.hash = withNumber(hash, value);
+  else if (typeof value === 'string')
+    call.hash =
+      value.length > hashedLengthMax ? withWord(hash, value.length) : withText(hash, value);
+  else if (typeof value === 'boolean') call.hash = withWord(hash, value ? salts.true : salts.false);
+  else if (typeof value === 'bigint')
+    call.hash = withNumber(hash, Number(BigInt.asIntN(48, value)));
+  else call.hash = withWord(hash, salts.other);
+}
+
+export function hashBytes(bytes: Uint8Array): void {
+  const { length } = bytes;
+  const sum = length === 0 ? 0 : crc32(bytes.subarray(0, hashedLengthMax));
+  call.hash = withWord(call.hash + length, sum);
+}
