@@ -4,6 +4,7 @@
 import { types } from 'node:util';
 import type { AnyDefinition } from '../definition.ts';
 import { isOfLibrary } from '../service/commands.ts';
+import { Refused } from '../service/context.ts';
 import type { Transaction } from '../service/store.ts';
 import type { Call } from '../views/call.ts';
 import { withoutViews } from '../views/strip.ts';
@@ -19,6 +20,8 @@ export class Guard {
   changeSum = 0;
   /** At most this many objects of the state have no view kept. */
   #unviewedCount = Number.POSITIVE_INFINITY;
+  /** Whether an object may have been frozen after its view was kept. */
+  #mayBeFrozen = false;
 
   /** The objects for which a scan would keep further views. */
   unviewedCountOf(objectCount: number): number {
@@ -26,14 +29,21 @@ export class Guard {
     return this.#unviewedCount;
   }
 
-  /** Called when the state has got objects in another way than by a transaction. */
-  forgetViews(): void {
+  /** Called when the state has been replaced by one that no call has seen. */
+  noteNewState(): void {
     this.#unviewedCount = Number.POSITIVE_INFINITY;
+    this.#mayBeFrozen = false;
+  }
+
+  /** Called when the state is changed without views, as by a migration. */
+  noteUnguardedChange(): void {
+    this.#unviewedCount = Number.POSITIVE_INFINITY;
+    this.#mayBeFrozen = true;
   }
 
   /** @param key the only key that the command may use */
   beginCommand(name: string, state: object, key: string | undefined): Transaction {
-    return new Command(this, begin('command', name, state, key));
+    return new Command(this, this.#begin('command', name, state, key));
   }
 
   /**
@@ -46,7 +56,7 @@ export class Guard {
     key: string | undefined,
     read: (state: object) => Answer,
   ): Answer {
-    const call = begin('query', name, state, key);
+    const call = this.#begin('query', name, state, key);
     let answer: Answer;
     try {
       answer = read(viewOfState(call));
@@ -57,6 +67,12 @@ export class Guard {
     if (violation !== undefined) throw violation;
     // The function of `read()` may be asynchronous.
     return types.isPromise(answer) ? (answer.then(withoutViews) as Answer) : withoutViews(answer);
+  }
+
+  #begin(kind: 'command' | 'query', name: string, state: object, key: string | undefined): Call {
+    const call = begin(kind, name, state, key);
+    call.trustsKeptViews = !this.#mayBeFrozen;
+    return call;
   }
 
   #endQuery(call: Call): Error | undefined {
@@ -81,14 +97,15 @@ class Command implements Transaction {
   }
 
   commit(result: unknown): unknown {
-    commit(this.#call);
+    const plainResult = commit(this.#call, result);
     this.#guard.changeSum = (this.#guard.changeSum + this.#call.hash) | 0;
     this.#guard.noteEnded(this.#call);
-    return withoutViews(result);
+    return plainResult;
   }
 
   errorFor(thrown: unknown): unknown {
-    return this.#call.violation ?? withoutViews(thrown);
+    // Only a copy of a refusal's details leaves the call.
+    return this.#call.violation ?? (thrown instanceof Refused ? thrown : withoutViews(thrown));
   }
 
   rollBack(): void {

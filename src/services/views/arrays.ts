@@ -124,7 +124,9 @@ for (const name of ['fill', 'copyWithin'] as const)
 /** @returns the raw items that it has removed */
 function splice(raw: unknown[], start: number, count: number, items: unknown[]): unknown[] {
   const removed = raw.slice(start, start + count);
-  if (removed.length !== items.length) checkRemovable(raw);
+  if (removed.length > items.length) checkRemovable(raw);
+  if (removed.length < items.length && !Object.isExtensible(raw))
+    throw new TypeError('cannot add an item to an array that is not extensible');
   noteUndo(undos.splice, raw, [start, items.length], removed, removed.length);
   hashValue(start);
   hashValue(removed.length);
@@ -164,7 +166,7 @@ function setItem(raw: unknown[], name: PropertyKey, value: unknown, target: obje
 export const arrayHandler: ProxyHandler<unknown[]> = {
   get(raw, name) {
     const value = (raw as unknown as Fields)[name];
-    if (typeof value === 'object') return viewOf(value);
+    if (typeof value === 'object') return value === Array.prototype ? value : viewOf(value);
     if (typeof value === 'function') return methods.get(name) ?? value;
     return value === undefined && name === rawKey ? raw : value;
   },

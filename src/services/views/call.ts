@@ -62,6 +62,11 @@ export class Call {
   examined: object | undefined;
   /** The first rule that the call has broken. It fails with this, even if it catches the error. */
   violation: Error | undefined;
+  /**
+   * Whether a kept view may be handed out unchecked, which makes a scan a quarter quicker. It must
+   * not be if its object may have been frozen since, or is among `added`.
+   */
+  trustsKeptViews = false;
   /** Of the command's writes. From 0, writing zeros would not change it. */
   hash = 0x1f83_d9ab;
   /** The objects that the call has added to the state, less those whose views it has kept. */

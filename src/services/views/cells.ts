@@ -3,6 +3,8 @@
 
 import { types } from 'node:util';
 import { isObject } from '../../base/plain-object.ts';
+import { protectors } from '../data/objects.ts';
+import { protectionOf } from '../data/rows.ts';
 import type { Collection, Fields } from './call.ts';
 import { put } from './undo-log.ts';
 
@@ -25,32 +27,40 @@ export function replaceCells(object: object, replace: Replace): boolean {
   return replaceProperties(object, replace) && hasPrototype;
 }
 
+/** Freezes, seals or closes `copy` if that was done to `original`. */
+export function lockLike(original: object, copy: object): void {
+  const protection = protectionOf(original);
+  if (protection !== undefined) protectors[protection](copy);
+}
+
 function replaceProperties(object: object, replace: Replace): boolean {
   let isDone = true;
   for (const name of Object.keys(object)) {
     replace(name);
     const value = (object as Fields)[name];
+    const property = isObject(value) ? Object.getOwnPropertyDescriptor(object, name) : undefined;
     // A getter is not data, and could make new objects without end.
-    if (isObject(value) && Object.getOwnPropertyDescriptor(object, name)?.value !== value) continue;
+    if (property?.get !== undefined) continue;
     const other = replace(value);
-    if (isObject(value) && other !== value) isDone = Reflect.set(object, name, other) && isDone;
+    if (property === undefined || other === value) continue;
+    if (property.writable) (object as Fields)[name] = other;
+    else isDone = false;
   }
   return isDone;
 }
 
 function replaceItems(array: unknown[], replace: Replace): boolean {
   const { length } = array;
-  // An array may have named properties, and billions of holes.
-  const items = Object.values(array);
-  if (items.length !== length || !items.every((_, at) => at in array))
-    return replaceProperties(array, replace);
-  let isDone = true;
+  // An array may be frozen, and may have named properties or billions of holes.
+  let isPlain = Object.isExtensible(array) && Object.values(array).length === length;
+  for (let at = 0; isPlain && at < length; at++) isPlain = at in array;
+  if (!isPlain) return replaceProperties(array, replace);
   for (let at = 0; at < length; at++) {
-    const item = items[at];
+    const item = array[at];
     const other = replace(item);
-    if (isObject(item) && other !== item) isDone = Reflect.set(array, at, other) && isDone;
+    if (isObject(item) && other !== item) array[at] = other;
   }
-  return isDone;
+  return true;
 }
 
 function replaceEntries(collection: Collection, replace: Replace): true {

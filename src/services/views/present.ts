@@ -3,7 +3,7 @@
 
 import { isObject } from '../../base/plain-object.ts';
 import { type Collection, call } from './call.ts';
-import { replaceCells } from './cells.ts';
+import { lockLike, replaceCells } from './cells.ts';
 import { presentContentsOf } from './entries.ts';
 import { checkWhole } from './rules.ts';
 import { kindOf, rawOf, shallowCopyOf } from './views.ts';
@@ -39,7 +39,10 @@ export function copyWithoutViews<Value>(value: Value): Value {
     return copies.get(raw);
   };
   const root = copyOf(value) as Value;
-  for (const copy of copies.values()) replaceCells(copy, copyOf);
+  for (const [raw, copy] of copies) {
+    replaceCells(copy, copyOf);
+    lockLike(raw, copy);
+  }
   return root;
 }
 

@@ -4,52 +4,58 @@
 
 import { types } from 'node:util';
 import { isObject } from '../../base/plain-object.ts';
-import { protectors } from '../data/objects.ts';
-import { protectionOf } from '../data/rows.ts';
 import { type Collection, call, type Fields } from './call.ts';
-import { type Replace, replaceCells } from './cells.ts';
+import { lockLike, type Replace, replaceCells } from './cells.ts';
 import { kindOf, rawOf, shallowCopyOf } from './views.ts';
 import { hashBytes, hashValue } from './write-hash.ts';
 
 /** The copies of frozen objects, which could not give up their views. */
-type Copies = ReadonlyMap<unknown, object>;
+export type Copies = ReadonlyMap<unknown, object>;
 
-/** Up to this many objects, a search is quicker than a Set. */
-const searchedCountMax = 16;
+/** So many objects are walked before any is remembered, and one with so few cells never is. */
+const forgottenCountMax = 16;
 
-/** Walks new objects, each once. */
+/** Walks new objects. It may meet a small one several times, which costs less than a table. */
 class Walk {
   readonly objects: object[] = [];
   readonly #isHashed: boolean;
-  #seen: Set<object> | undefined;
+  readonly #copies: Copies | undefined;
+  #cellCount = 0;
 
-  constructor(isHashed: boolean) {
+  constructor(isHashed: boolean, copies?: Copies) {
     this.#isHashed = isHashed;
+    this.#copies = copies;
   }
 
   readonly replace: Replace = (cell) => {
+    this.#cellCount += 1;
     if (this.#isHashed) hashValue(cell);
     if (!isObject(cell)) return cell;
-    const raw = rawOf(cell);
-    if (raw === cell && this.#isNew(cell)) this.objects.push(cell);
+    const raw = this.#copies?.get(cell) ?? rawOf(cell);
+    if (raw === cell) this.objects.push(cell);
     return raw;
   };
 
   /** Walks what `replace` has been given. The caller must put the copies in place. */
   finish(): Copies | undefined {
+    const { objects } = this;
     const holders: object[] = [];
-    for (const object of this.objects) {
+    let seen: Set<object> | undefined;
+    for (let at = 0; at < objects.length; at++) {
+      const object = objects[at] as object;
+      if (seen?.has(object)) continue;
+      const { length } = objects;
+      this.#cellCount = 0;
       if (this.#isHashed && Object.getPrototypeOf(object) !== Object.prototype) hashInner(object);
       if (!replaceCells(object, this.replace)) holders.push(object);
+      const isSmallLeaf = objects.length === length && this.#cellCount <= 2 * forgottenCountMax;
+      if (isSmallLeaf || objects.length <= forgottenCountMax) continue;
+      seen ??= new Set();
+      seen.add(object);
     }
-    return holders.length === 0 ? undefined : replaceFrozen(this.objects, holders);
-  }
-
-  #isNew(object: object): boolean {
-    if (this.objects.length <= searchedCountMax) return !this.objects.includes(object);
-    this.#seen ??= new Set(this.objects);
-    const { size } = this.#seen;
-    return this.#seen.add(object).size > size;
+    return holders.length === 0
+      ? undefined
+      : replaceFrozen([...new Set(objects)], holders, this.#copies);
   }
 }
 
@@ -59,7 +65,11 @@ function hashInner(object: object): void {
 }
 
 /** Copies the frozen objects that hold a view, and the frozen ones that refer to such an object. */
-function replaceFrozen(objects: readonly object[], holders: readonly object[]): Copies {
+function replaceFrozen(
+  objects: readonly object[],
+  holders: readonly object[],
+  earlier: Copies | undefined,
+): Copies {
   const frozenParents = new Map<unknown, object[]>();
   for (const parent of objects.filter(Object.isFrozen))
     replaceCells(parent, (cell) => {
@@ -67,7 +77,7 @@ function replaceFrozen(objects: readonly object[], holders: readonly object[]): 
         frozenParents.get(cell)?.push(parent) ?? frozenParents.set(cell, [parent]);
       return cell;
     });
-  const copies = new Map<unknown, object>();
+  const copies = new Map(earlier);
   const pending = new Set(holders);
   for (const object of pending) {
     const kind = kindOf(object);
@@ -79,8 +89,7 @@ function replaceFrozen(objects: readonly object[], holders: readonly object[]): 
   for (const object of objects) {
     const copy = copies.get(object);
     replaceCells(copy ?? object, replace);
-    const protection = copy && protectionOf(object);
-    if (copy && protection) protectors[protection](copy);
+    if (copy !== undefined) lockLike(object, copy);
   }
   return copies;
 }
@@ -124,11 +133,14 @@ function tryReplaceValue(collection: Collection, key: unknown, copies: Copies): 
   return true;
 }
 
-/** For a result or a thrown value, once its call has ended. It never throws. */
-export function withoutViews<Value>(value: Value): Value {
+/**
+ * For a result or a thrown value, once its code has ended. It never throws.
+ * @param copies those that the commit has made
+ */
+export function withoutViews<Value>(value: Value, copies?: Copies): Value {
   if (!isObject(value)) return value;
   try {
-    const walk = new Walk(false);
+    const walk = new Walk(false, copies);
     const raw = walk.replace(value);
     return (walk.finish()?.get(raw) ?? raw) as Value;
   } catch {

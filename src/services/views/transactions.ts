@@ -10,7 +10,7 @@ import { objectHandler } from './objects.ts';
 import { replaceStructuredClone, restoreStructuredClone } from './present.ts';
 import { checkNewFields, queryWrites } from './rules.ts';
 import { hashSaved, restoreSaved } from './saved-values.ts';
-import { placeCopies, stripAdded } from './strip.ts';
+import { placeCopies, stripAdded, withoutViews } from './strip.ts';
 import { undoWrites } from './undo-log.ts';
 import { setHandlers, viewOf } from './views.ts';
 
@@ -36,8 +36,11 @@ export function viewOfState({ state }: Call): object {
   return viewOf(state);
 }
 
-/** @throws the rule that the command has broken. It must then be rolled back. */
-export function commit(call: Call): void {
+/**
+ * @returns the result without views
+ * @throws the rule that the command has broken. It must then be rolled back.
+ */
+export function commit(call: Call, result: unknown): unknown {
   if (call.violation !== undefined) throw call.violation;
   checkNewFields();
   const copies = call.added.length > 0 ? stripAdded() : undefined;
@@ -46,6 +49,7 @@ export function commit(call: Call): void {
   if (copies !== undefined) placeCopies(copies);
   hashSaved(call);
   end(call);
+  return withoutViews(result, copies);
 }
 
 export function rollBack(call: Call): void {

@@ -53,10 +53,14 @@ const unfilledTargets = new WeakMap<object, Fields>();
 /** What the application's code gets for a value of the state. */
 export function viewOf<Value>(value: Value): Value {
   if (typeof value !== 'object' || value === null) return value;
-  if (call.added.length > 0 && isAdded(value)) return value;
-  // A migration may have frozen an object since its view was kept.
-  if (!Object.isExtensible(value)) return lockedViewOf(value) as Value;
-  return (Kept.viewOf(value) ?? briefViewOf(value)) as Value;
+  const kept = Kept.viewOf(value);
+  return (kept !== undefined && call.trustsKeptViews ? kept : checkedViewOf(value, kept)) as Value;
+}
+
+function checkedViewOf(raw: object, kept: object | undefined): object {
+  if (call.added.length > 0 && isAdded(raw)) return raw;
+  if (!Object.isExtensible(raw)) return lockedViewOf(raw);
+  return kept ?? briefViewOf(raw);
 }
 
 /** The raw object of a view; any other value itself. */
@@ -76,6 +80,8 @@ export function stored(value: unknown, container: object, key: unknown): unknown
     call.added.push(raw);
     call.addedSet?.add(raw);
     call.places.push(container, key);
+    // The application has kept this object from an earlier call.
+    if (Kept.viewOf(raw) !== undefined) call.trustsKeptViews = false;
   }
   return raw;
 }
@@ -148,14 +154,19 @@ function lastingViewOf(raw: object): object {
   }
   const known = frozenViews.get(raw);
   if (known !== undefined) return known;
-  // The entries of a frozen Map or Set can still change.
-  const isFrozen = (kind === 'Object' || kind === 'Array') && Object.isFrozen(raw);
+  const isFrozen = isImmutable(raw, kind);
   const views = isFrozen ? frozenViews : sealedViews;
   if (!views.has(raw)) {
     views.set(raw, isFrozen ? frozenViewOf(raw) : new Proxy(raw as never, handlers[kind]));
     call.unviewedCount -= 1;
   }
   return views.get(raw) as object;
+}
+
+/** The entries of a frozen Map can change, and so can the length of an empty array that is sealed. */
+function isImmutable(raw: object, kind: Kind): boolean {
+  if (kind === 'Map' || kind === 'Set' || !Object.isFrozen(raw)) return false;
+  return kind === 'Object' || !Object.getOwnPropertyDescriptor(raw, 'length')?.writable;
 }
 
 /**
