@@ -58,7 +58,7 @@ export class Call {
   drafts: Map<Collection, Draft> | undefined;
   /** The fields that the command has added to a `keyed` state. */
   newFields: PropertyKey[] | undefined;
-  /** A Map or Set that lodash has examined, and whose entries nobody has read since. */
+  /** A Map or Set whose kind some code has asked for, and whose entries nobody has read since. */
   examined: object | undefined;
   /** The first rule that the call has broken. It fails with this, even if it catches the error. */
   violation: Error | undefined;

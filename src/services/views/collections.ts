@@ -141,23 +141,21 @@ function handlerOf(methods: Fields): ProxyHandler<Collection> {
         return sizeOf(raw);
       }
       const value = (raw as unknown as Fields)[name];
-      return typeof value === 'function' ? (byName.get(name) ?? value) : value;
+      if (typeof value === 'function') return byName.get(name) ?? value;
+      if (name === Symbol.toStringTag && call.kind !== 'none') call.examined = raw;
+      return value;
     },
     ...(writeTraps as ProxyHandler<object>),
     defineProperty: (_, name) => refuseProperty(name),
-    set(raw, name) {
-      if (name !== Symbol.toStringTag) refuseProperty(name);
-      // lodash tries this write to learn the kind of an object, and it fails on a real Map too.
-      call.examined = raw;
-      return false;
-    },
-    // Its `clone` and `cloneDeep` then take a view for no Map, copy its properties in place of its
-    // entries, and would return an empty Map.
+    // lodash tries to set the tag to learn the kind of an object, which fails on a real Map too.
+    set: (_, name) => name !== Symbol.toStringTag && refuseProperty(name),
+    // Code that asks for the tag and then lists the properties, but not the entries, has taken the
+    // view for no Map. It would make an empty copy, or find two different Maps equal.
     ownKeys(raw) {
       if (call.examined !== raw) return Reflect.ownKeys(raw);
       throw violated(
         new TypeError(
-          `${call.name} gives a Map or Set of the state to lodash, which would lose its entries; copy it with structuredClone`,
+          `${call.name} gives a Map or Set of the state to a function that would miss its entries, such as isDeepStrictEqual or lodash's cloneDeep; give it structuredClone(value)`,
         ),
       );
     },

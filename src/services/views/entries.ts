@@ -59,6 +59,7 @@ export function replaceEntry(raw: Map<unknown, unknown>, key: unknown, given: un
 /** Deletes an entry that is present. @param key raw */
 export function deleteEntry(raw: Collection, key: unknown): void {
   const draft = changedDraftOf(raw);
+  hashValue('delete');
   hashValue(key);
   if (draft.appended.delete(key)) return;
   if (draft.isSaved) raw.delete(key);
@@ -67,7 +68,7 @@ export function deleteEntry(raw: Collection, key: unknown): void {
 
 export function clearEntries(raw: Collection): void {
   const draft = changedDraftOf(raw);
-  hashValue(sizeOf(raw));
+  hashValue('clear');
   saveWhole(raw, draft);
   raw.clear();
   draft.appended.clear();

@@ -52,6 +52,7 @@ export const writeTraps: ProxyHandler<Fields> = {
     checkField(raw, name);
     checkRemovable(raw);
     noteUndo(undos.define, raw, name, raw[name]);
+    hashValue('delete');
     hashValue(name);
     return Reflect.deleteProperty(raw, name);
   },

@@ -154,7 +154,8 @@ function lastingViewOf(raw: object): object {
   }
   const known = frozenViews.get(raw);
   if (known !== undefined) return known;
-  const isFrozen = isImmutable(raw, kind);
+  // The entries of a frozen Map or Set can still change.
+  const isFrozen = (kind === 'Object' || kind === 'Array') && Object.isFrozen(raw);
   const views = isFrozen ? frozenViews : sealedViews;
   if (!views.has(raw)) {
     views.set(raw, isFrozen ? frozenViewOf(raw) : new Proxy(raw as never, handlers[kind]));
@@ -163,19 +164,16 @@ function lastingViewOf(raw: object): object {
   return views.get(raw) as object;
 }
 
-/** The entries of a frozen Map can change, and so can the length of an empty array that is sealed. */
-function isImmutable(raw: object, kind: Kind): boolean {
-  if (kind === 'Map' || kind === 'Set' || !Object.isFrozen(raw)) return false;
-  return kind === 'Object' || !Object.getOwnPropertyDescriptor(raw, 'length')?.writable;
-}
-
 /**
  * A proxy of a frozen object must answer with the very values of its target. So its target is a
  * frozen copy that holds views. It is filled when the view is first handed out, because filling the
  * copies of all frozen objects below it at once would recurse.
  */
 function frozenViewOf(raw: object): object {
-  if (!Object.values(raw).some(isObject)) return raw;
+  const values = Object.values(raw);
+  // V8 calls a sealed array without items frozen, although its length can change.
+  const isImmutable = values.length > 0 || !Array.isArray(raw);
+  if (isImmutable && !values.some(isObject)) return raw;
   const target = shallowCopyOf(raw) as Fields;
   unfilledTargets.set(raw, target);
   return new Proxy(target, {
