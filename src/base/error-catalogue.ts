@@ -265,8 +265,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   /**
    * The command threw, or its result cannot be encoded; `cause` has what was thrown. `details.bug`
    * marks a mistake in the program, unless a majority of replicas turns out to have had another
-   * outcome. In a state in memory, the changes that the command had made stay; in SQLite they are
-   * undone.
+   * outcome. A command that throws is undone, except with `apply` or a `stateCodec`.
    */
   COMMAND_FAILED: permanentMayHaveCommitted,
   /**

@@ -84,7 +84,7 @@ export interface SharedDefinition<State, Command, Result, Earlier> {
   }) => { readonly command: string; readonly input?: unknown } | 'cancel' | undefined;
   /**
    * Lets the state be split by key as it grows. The state must be a Map, or have only Maps, and a
-   * command may use only the entries with its own key. Otherwise, write `split` and `merge`.
+   * command fails at the entries of other keys. Otherwise, write `split` and `merge`.
    */
   readonly keyed?: boolean;
   /**

@@ -38,7 +38,13 @@ function run(apply: () => unknown, decode = (): unknown => 0) {
   const bugs: ApplyBug[] = [];
   const outcome = outcomeOf(
     { definition: { apply }, decode },
-    { machine: {}, outcomes: noOutcomes(), state: {}, onBug: (bug) => bugs.push(bug) },
+    {
+      machine: {},
+      outcomes: noOutcomes(),
+      state: {},
+      read: () => {},
+      onBug: (bug) => bugs.push(bug),
+    },
     { ...entry, type: 'command', data: new Uint8Array() },
   );
   const bytes = codec.encode(outcome);

@@ -1,5 +1,5 @@
 // Notices a command of a `keyed` machine that adds or deletes the entry of another key, in a time
-// that does not depend on the size of the state.
+// that does not depend on the size of the state. It serves the commands that are no transactions.
 
 import { types } from 'node:util';
 

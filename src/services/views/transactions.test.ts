@@ -40,7 +40,7 @@ function replicaOf<State extends object>(
     },
     ...options,
   };
-  const service = defineMachine(definition as never) as ReturnType<typeof defineMachine>;
+  const service = defineMachine(definition as never);
   const machine = service();
   const instance = must(instanceOf(machine), 'it is typed');
   let index = 0;
@@ -62,7 +62,7 @@ function replicaOf<State extends object>(
     },
     run(given: Script<State>) {
       script = given;
-      return apply(service.encode({ name: 'run', input: undefined }));
+      return apply(service.encode({ name: 'run', input: undefined } as never));
     },
     ask(given: Script<State>, name = 'ask') {
       script = given;

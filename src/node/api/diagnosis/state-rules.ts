@@ -155,10 +155,10 @@ function bugFindings({ reports }: Facts): Finding[] {
       cause: 'apply-bug',
       severity: 'warning',
       ...partitionFields(ids),
-      summary: `a command threw an error in ${partitionsText(ids)}; what it changed in memory until then stays`,
+      summary: `a command threw an error in ${partitionsText(ids)}`,
       evidence: few(lines),
       nextStep:
-        'Find the stack in the log event apply-bug, and correct the code. Then retry failed timers and messages with `kommander messages retry SERVICE --all`, instead of doing their work by hand. If a command has left wrong data behind, undo that first with another command. To refuse a command, call `context.refuse`, or throw an error class of your own. `kommander verify` shows whether the replicas are still equal.',
+        'Find the stack in the log event apply-bug, and correct the code. Then retry failed timers and messages with `kommander messages retry SERVICE --all`, instead of doing their work by hand. A command with `apply` or a `stateCodec` keeps what it had changed, so undo that first with another command. To refuse a command, call `context.refuse`, or throw an error class of your own. `kommander verify` shows whether the replicas are still equal.',
     },
   ];
 }

@@ -43,10 +43,10 @@ export const watchTimes = {
   /** A sweep of at most this many queries needs no pause. */
   freeCount: 16,
   /**
-   * A command of a keyed state should change only the value of its own key. If it changes another,
-   * nothing detects that bug, and the live queries of the other key would stay out of date. As a
-   * safety net, the queries of all keys are swept this long after any command, plus five sweep
-   * pauses for each query.
+   * A query with a key may still read other keys, by a loop or in SQL, and a command that is no
+   * transaction may change them. Such a live query would stay out of date. As a safety net, the
+   * queries of all keys are swept this long after any command, plus five sweep pauses for each
+   * query.
    */
   distrustMs: 30_000,
 } as const;
