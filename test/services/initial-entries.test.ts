@@ -307,7 +307,7 @@ test('checkMachine finds a command that reads an entry of `initial` under anothe
   const commands = [{ name: 'readOther' as const, input: ['ada', tills[0]] as [string, string] }];
   await assert.rejects(
     checkMachine(shop, { commands }),
-    /reads the entry "shop 0\/till 0" of initial/,
+    /has the key "ada", and must not use the entry "shop 0\/till 0"/,
   );
 });
 

@@ -54,7 +54,7 @@ export async function differenceOf(
 }
 
 /** One step of a path, in the way of JavaScript. */
-export function pathSegmentOf(container: unknown, key: unknown): string {
+function pathSegmentOf(container: unknown, key: unknown): string {
   if (container instanceof Map) return `.get(${shown(key)})`;
   if (Array.isArray(container) || container instanceof Set) return `[${String(key)}]`;
   return /^[A-Za-z_$][\w$]*$/.test(String(key)) ? `.${String(key)}` : `[${shown(key)}]`;

@@ -4,8 +4,9 @@
 import assert from 'node:assert/strict';
 import { randomBytes, randomInt, randomUUID } from 'node:crypto';
 import { test } from 'node:test';
-import type { StateMachine } from '../../ports/state-machine.ts';
+import type { Codec, StateMachine } from '../../ports/state-machine.ts';
 import { defineMachine, type Machine } from '../../services/machine.ts';
+import { dataCodec } from '../../services/table/data-codec.ts';
 import { checkMachine } from '../contracts/state-machine/check-machine.ts';
 import { stateMachineContract } from '../contracts/state-machine/contract.ts';
 import { simulate } from '../simulation/run/simulate.ts';
@@ -112,14 +113,16 @@ test('a machine of bytes that reads the clock after an await is found', async ()
   assert.match(await contracted(machine), /depends on the clock\n.*'year 1970' and 'year 21/);
 });
 
-test('a query or a read that sorts the state is named, with the path (slow)', async () => {
+test('a query or a read that sorts the state is named (slow)', async () => {
   const [plain, withQuery] = [listWith(() => 0), listWith(() => 0, sorting)];
-  assert.match(await checked(plain, sorting), /reads\[0\] changes the state at \$\.items\[0\]/);
-  assert.match(await checked(withQuery), /the query "query" changes the state at \$\.items/);
-  assert.match(await contracted(withQuery), /the query .* changes the state at \$\.items/);
+  assert.match(await checked(plain, sorting), /reads\[0\] may only read the state.* sort\(\)/);
+  assert.match(await checked(withQuery), /the query "query" may only read the state/);
+  const stateCodec = dataCodec as Codec<State>;
+  const withoutViews = defineMachine({ ...withQuery.definition, stateCodec });
+  assert.match(await contracted(withoutViews), /the query .* changes the state at \$\.items/);
   assert.match(await simulated(plain, sorting), /the read \d+ changes the state at \$\.items/);
   const inOrder = checkMachine(plain, { commands: [1, 2], reads: [sorting] });
-  await assert.rejects(inOrder, /changes the state at \$\.items\[0\]/);
+  await assert.rejects(inOrder, /it calls sort\(\)/);
 });
 
 test('a machine that only measures its time passes, and the true functions come back (slow)', async () => {
@@ -177,7 +180,7 @@ test('checkMachine gives queries their arguments, and refuses a check that would
   const machine = defineMachine({
     initial,
     apply: ({ items }, item: number) => items.push(item),
-    queries: { take: ({ items }: State, count: number) => items.splice(0, count) },
+    queries: { take: ({ items }: State, count: number) => count > 0 && items.splice(0, count) },
   });
   await checkMachine(machine, { commands: [1], queries: { take: [0] } });
   await assert.rejects(checkMachine(machine, { commands: [1], queries: { take: [1] } }), /"take"/);

@@ -3,25 +3,28 @@
 
 import assert from 'node:assert/strict';
 import { must } from '../../../base/assert.ts';
+import { onRejection } from '../../../base/thenables.ts';
 import { badArgument } from '../../../node/shared/bad-argument.ts';
 import type { CommittedEntry, StateMachine } from '../../../ports/state-machine.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import type { Operation } from '../../../services/commands/operations.ts';
 import { parsed } from '../../../services/commands/schema.ts';
 import type { AnyDefinition } from '../../../services/definition.ts';
 import type { OwnStore } from '../../../services/instance.ts';
 import { instanceOf, type Machine } from '../../../services/machine.ts';
+import { Guard, hasViews } from '../../../services/memory/guard.ts';
+import { keyOf } from '../../../services/service/calls.ts';
+import { refuse } from '../../../services/service/context.ts';
 import { commandType } from '../../../services/service/formats.ts';
 import type { GivenOf, Service } from '../../../services/service/service.ts';
 import { storageOf } from '../../../services/service/store.ts';
-import { versionsOf } from '../../../services/service/versions.ts';
+import { type Version, versionsOf } from '../../../services/service/versions.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
-import { findChangingRead, findWritingRead, type Read } from '../../determinism/changing-reads.ts';
+import { findChangingRead } from '../../determinism/changing-reads.ts';
 import { dependenceText, findDependence, type Replay } from '../../determinism/dependence.ts';
 import { differenceOf, type Specimen, shown, specimenOf } from '../../determinism/differences.ts';
 import { withDisguises } from '../../determinism/disguises.ts';
 import { restoreOf, snapshotOf } from './bench.ts';
-import { findForeignChange, findLateRefusal, withFirings } from './service-checks.ts';
+import { findForeignChange, findLateRefusal, firstSteps, withFirings } from './service-checks.ts';
 
 /** What `checkMachine` tries. */
 export interface MachineCheck<State, Command, Queries = unknown> {
@@ -49,9 +52,9 @@ const stopsMax = 200;
  * in between. After the commands, it fires the timers of a service.
  *
  * @throws AssertionError the machine depends on the clock or on a variable outside its state, or
- *   draws random values; a query or a read changes the state; a command has a bug, such as a
- *   TypeError; a command of a service changes the state and then fails; or a snapshot loses
- *   something
+ *   draws random values; a query, a read or `health` writes to the state; a command or query of a
+ *   `keyed` service uses another key; a command has a bug, such as a TypeError; a command changes a
+ *   state with a `stateCodec` and then fails; or a snapshot loses something
  * @throws INVALID_ARGUMENT the check is not valid, or `check` or the codec refuses a command
  */
 export async function checkMachine<State, Command, Result, Queries>(
@@ -64,9 +67,11 @@ export async function checkMachine<State, Command, Result, Queries>(
     throw badArgument('machine', 'it is not a result of defineMachine');
   const definition = machine.definition as unknown as AnyDefinition;
   checkArguments(check, definition.queries ?? {});
-  const commands = check.commands.map((command, at): CommittedEntry => {
+  const steps = firstSteps(definition);
+  const proposals = [...steps, ...check.commands.map((command) => machine.encode(command))];
+  const firstEntries = proposals.map((proposal, at): CommittedEntry => {
     const position = { partitionId: 1, index: at + 1, term: 1, timestamp: (at + 1) * 4_096 };
-    return { ...position, ...machine.encode(command), restored: false };
+    return { ...position, ...proposal, restored: false };
   });
   const stores: OwnStore[] = [];
   const specimen = specimenOf(() => {
@@ -76,7 +81,7 @@ export async function checkMachine<State, Command, Result, Queries>(
     return replica;
   });
   try {
-    await checkReplicas(specimen, { definition, check, commands });
+    await checkReplicas(specimen, { definition, check, firstEntries });
   } finally {
     for (const store of stores) await store.close();
   }
@@ -85,19 +90,21 @@ export async function checkMachine<State, Command, Result, Queries>(
 interface CheckInput {
   readonly definition: AnyDefinition;
   readonly check: AnyCheck;
-  /** The entries of the check's commands. */
-  readonly commands: readonly CommittedEntry[];
+  /** The leader's first steps, and then the check's commands. */
+  readonly firstEntries: readonly CommittedEntry[];
 }
 
 async function checkReplicas(specimen: Specimen, input: CheckInput): Promise<void> {
-  const { definition, check, commands } = input;
-  const entries = await withFirings(specimen.machine(), commands);
+  const { definition, check, firstEntries } = input;
+  const entries = await withFirings(specimen.machine(), firstEntries);
+  const stepCount = firstEntries.length - check.commands.length;
   const replay: Replay = {
     entries: () => entries.map((entry) => ({ ...entry, data: new Uint8Array(entry.data) })),
-    nameOf: ({ index }) =>
-      index > commands.length
-        ? 'the firing of a timer'
-        : `commands[${index - 1}], ${shown(check.commands[index - 1])}`,
+    nameOf({ index }) {
+      if (index > firstEntries.length) return 'the firing of a timer';
+      const at = index - stepCount - 1;
+      return at < 0 ? 'the start' : `commands[${at}], ${shown(check.commands[at])}`;
+    },
   };
   // Replay with fake clocks and random sources, to find what the result depends on.
   const dependence = await withDisguises(() => findDependence(specimen, replay));
@@ -107,9 +114,11 @@ async function checkReplicas(specimen: Specimen, input: CheckInput): Promise<voi
   if (isRandom || dependence.difference !== undefined) assert.fail(dependenceText(dependence));
   // A state in a database needs none of the checks below: the database refuses writes by queries,
   // and rolls back a command that fails.
-  if (storageOf(definition) !== undefined) return checkSteps(specimen, replay, () => []);
-  const { queries } = versionsOf(definition).newest;
-  await checkSteps(specimen, replay, (entry) => readsOf(check, queries, entry));
+  if (storageOf(definition) !== undefined) return checkSteps(specimen, replay, async () => []);
+  const { newest } = versionsOf(definition);
+  await checkSteps(specimen, replay, (entry) => readsOf(check, newest, entry));
+  // Views undo a command that fails, and stop one at another key, which `applyWithoutBug` reports.
+  if (hasViews(newest.definition)) return;
   const replayed = () => replay.entries();
   const mistake =
     (await findLateRefusal(definition, replayed)) ??
@@ -133,29 +142,46 @@ function checkArguments(given: object, queries: object): void {
       throw badArgument('queries', `"${name}" must name a query, and have a list of arguments`);
 }
 
+/** A query, `health` or a function of `reads`, with its input. */
+interface StateRead {
+  readonly name: string;
+  /** The only key that it may use. */
+  readonly key?: string | undefined;
+  run(state: object): unknown;
+}
+
 /** @param entry the last one that was applied */
-function readsOf(
+async function readsOf(
   check: object,
-  queries: ReadonlyMap<string, Operation>,
+  { definition, queries }: Version,
   entry: CommittedEntry | undefined,
-): Read<object>[] {
-  const context = { timeMs: timestampWallMs(entry?.timestamp ?? 0) };
+): Promise<StateRead[]> {
+  const context = { timeMs: timestampWallMs(entry?.timestamp ?? 0), refuse };
   const { reads = [], queries: queryArguments = {} } = check as AnyCheck;
-  return [
-    ...[...queries].flatMap(([name, query]) =>
-      (queryArguments[name] ?? [undefined]).map((argument) => ({
-        name: `the query "${name}"`,
-        async run(state: object) {
-          const { value } = await parsed(query.options?.input, structuredClone(argument));
-          return query(state, value, context as never);
-        },
-      })),
-    ),
-    ...reads.map((read, at) => ({
+  const all = reads.map(
+    (read, at): StateRead => ({
       name: `reads[${at}]`,
-      run: (state: object) => read(state as never, entry?.index ?? 0),
-    })),
-  ];
+      run: (state) => read(state as never, entry?.index ?? 0),
+    }),
+  );
+  const { health, keyed } = definition;
+  if (health !== undefined) all.push({ name: 'health', run: (state) => health(state, context) });
+  for (const [name, query] of queries)
+    for (const argument of queryArguments[name] ?? [undefined]) {
+      const { input: schema, key: keyFunction, unguarded } = query.options ?? {};
+      const isConfined = keyed === true && keyFunction !== undefined && unguarded !== true;
+      try {
+        const { value } = await parsed(schema, structuredClone(argument));
+        all.push({
+          name: `the query "${name}"`,
+          key: (isConfined && keyOf(query, value)) || undefined,
+          run: (state) => query(state, value, context as never),
+        });
+      } catch {
+        // A node would refuse this input too.
+      }
+    }
+  return all;
 }
 
 /**
@@ -165,12 +191,12 @@ function readsOf(
 async function checkSteps(
   specimen: Specimen,
   replay: Replay,
-  readsAt: (entry: CommittedEntry | undefined) => readonly Read<object>[],
+  readsAt: (entry: CommittedEntry | undefined) => Promise<readonly StateRead[]>,
 ): Promise<void> {
   const entries = replay.entries();
   const stride = Math.ceil(entries.length / stopsMax);
   const machine = specimen.machine();
-  await checkReads(specimen, machine, readsAt(undefined));
+  await checkReads(specimen, machine, () => readsAt(undefined));
   for (let from = 0; from < entries.length; from += stride) {
     const batch = entries.slice(from, from + stride);
     const last = must(batch.at(-1), 'a batch has entries');
@@ -183,7 +209,7 @@ async function checkSteps(
       assert.fail(
         `after ${replay.nameOf(last)}, a replica that was restored from a snapshot differs ${position}\n  The snapshot loses something, or apply uses a variable outside the state.`,
       );
-    await checkReads(specimen, machine, readsAt(last));
+    await checkReads(specimen, machine, () => readsAt(last));
   }
 }
 
@@ -200,20 +226,42 @@ async function applyWithoutBug(
     assert.fail(`${culprit} has a bug at ${replay.nameOf(entry)}: ${stack}`);
 }
 
+/**
+ * Each read runs on views of a copy, also if a node would give it none. Those find even a write
+ * that happens to change nothing, such as sorting a sorted array. Then it runs on the state itself,
+ * for the writes that views do not see.
+ *
+ * @param reads makes new inputs at each call, because a query may change its input
+ */
 async function checkReads(
   specimen: Specimen,
   machine: StateMachine,
-  reads: readonly Read<object>[],
+  reads: () => Promise<readonly StateRead[]>,
 ): Promise<void> {
-  if (reads.length === 0) return;
-  const onMachine = reads.map((read) => ({
-    ...read,
-    run: (each: StateMachine) => read.run(stateOf(each)),
+  const onViews = await reads();
+  if (onViews.length === 0) return;
+  const copy = stateOf(await restoredCopy(specimen, machine));
+  for (const read of onViews) checkOnViews(copy, read);
+  const onMachine = (await reads()).map(({ name, run }) => ({
+    name,
+    run: (each: StateMachine) => run(stateOf(each)),
   }));
-  const mistake =
-    (await findChangingRead(specimen, machine, onMachine)) ??
-    (await findWritingRead(stateOf(await restoredCopy(specimen, machine)), reads));
+  const mistake = await findChangingRead(specimen, machine, onMachine);
   if (mistake !== undefined) assert.fail(mistake);
+}
+
+function checkOnViews(state: object, { name, key, run }: StateRead): void {
+  try {
+    new Guard().read(name, state, key, (view) => {
+      try {
+        onRejection(run(view), () => {});
+      } catch {
+        // A read may refuse. If it has broken a rule, the guard throws that again.
+      }
+    });
+  } catch (error) {
+    assert.fail(`${(error as Error).stack}`);
+  }
 }
 
 async function restoredCopy(specimen: Specimen, machine: StateMachine): Promise<StateMachine> {

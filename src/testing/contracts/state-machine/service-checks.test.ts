@@ -3,12 +3,16 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as v from 'valibot';
+import type { Codec } from '../../../ports/state-machine.ts';
 import { command, query } from '../../../services/commands/operations.ts';
 import { defineMachine } from '../../../services/machine.ts';
+import { dataCodec } from '../../../services/table/data-codec.ts';
 import { checkMachine } from './check-machine.ts';
 import { firingsMax } from './service-checks.ts';
 
 const initial = () => ({ free: 10, log: [] as number[] });
+/** A state with a codec of its own gets no views. */
+const codecOf = <State>(_initial: () => State) => dataCodec as Codec<State>;
 const Count = v.pipe(v.string(), v.transform(Number));
 
 test('a service that uses its context passes, and a timer that repeats itself ends (slow)', async () => {
@@ -35,8 +39,8 @@ test('a service that uses its context passes, and a timer that repeats itself en
   assert.equal(times.size, firingsMax);
 });
 
-test('a command that changes the state and then fails is found, also behind a timer', async () => {
-  const machine = defineMachine({
+test('a command that changes the state and then fails is found only where nothing undoes it', async () => {
+  const undone = defineMachine({
     initial,
     commands: {
       hold(state, seats: number, { refuse }) {
@@ -50,12 +54,19 @@ test('a command that changes the state and then fails is found, also behind a ti
       },
     },
   });
+  const machine = defineMachine({
+    initial,
+    commands: undone.commands,
+    stateCodec: codecOf(initial),
+  });
+  const fail = { name: 'fail', input: undefined } as const;
   for (const name of ['hold', 'later'] as const) {
+    await checkMachine(undone, { commands: [{ name, input: 11 }, fail] });
     await assert.rejects(checkMachine(machine, { commands: [{ name, input: 11 }] }), {
       message: /^the command "hold" changes the state at \$\.free: 10 and -1, and then refuses 11/,
     });
   }
-  await assert.rejects(checkMachine(machine, { commands: [{ name: 'fail', input: undefined }] }), {
+  await assert.rejects(checkMachine(machine, { commands: [fail] }), {
     message: /"fail" changes the state at \$\.log\[0\].* and then throws/,
   });
 });
@@ -76,24 +87,82 @@ test('the mistakes of timers, and of queries with a schema, are found', async ()
   await assert.rejects(later('crash'), /a command has a bug at the firing of a timer: TypeError/);
   await assert.rejects(
     checkMachine(machine, { commands: [{ name: 'add', input: 1 }], queries: { last: ['1'] } }),
-    /the query "last" changes the state/,
+    /the query "last" may only read the state, but it calls pop\(\).*service-checks\.test\.ts/s,
   );
 });
 
-test('a command of a keyed service that changes the entry of another key is found', async () => {
-  const byFrom = { key: ({ from }: { from: string; to: string }) => from };
-  const machine = defineMachine({
-    initial: () => ({ accounts: new Map<string, number>() }),
-    keyed: true,
-    commands: {
-      pay: command(
-        byFrom,
-        ({ accounts }, { to }) => void accounts.set(to, (accounts.get(to) ?? 0) + 1),
-      ),
-      close: command(byFrom, ({ accounts }, { to }) => accounts.delete(to)),
-    },
+test('a write is found in `health`, in an unguarded query, and if the query catches the error', async () => {
+  const sort = ({ log }: { log: number[] }) => void log.sort();
+  const caught = (state: { log: number[] }) => {
+    try {
+      sort(state);
+    } catch {}
+  };
+  const escaping = (state: object) => Object.getOwnPropertyDescriptor(state, 'log')?.value.pop();
+  const sorts = /may only read the state, but it calls sort\(\); use toSorted/;
+  for (const [reader, message] of [
+    [{ health: sort }, /health may only read the state/],
+    [{ queries: { read: caught } }, sorts],
+    [{ queries: { read: query({ unguarded: true }, sort) } }, sorts],
+    [{ queries: { read: sort }, stateCodec: codecOf(initial) }, sorts],
+    [{ queries: { read: escaping } }, /the query "read" changes the state at \$\.log\[0\]/],
+  ] as const) {
+    const commands = { add: ({ log }: { log: number[] }) => log.push(1) };
+    const machine = defineMachine({ initial, commands, ...(reader as object) });
+    const checking = checkMachine(machine, { commands: [{ name: 'add', input: undefined }] });
+    await assert.rejects(checking, { name: 'AssertionError', message });
+  }
+});
+
+type Transfer = { from: string; to: string };
+type Accounts = { accounts: Map<string, number> };
+const noAccounts = (): Accounts => ({ accounts: new Map() });
+const byFrom = { key: ({ from }: Transfer) => from };
+const balanceOf = ({ accounts }: Accounts, { to }: Transfer) => accounts.get(to) ?? 0;
+const bank = defineMachine({
+  initial: noAccounts,
+  keyed: true,
+  commands: {
+    pay: command(byFrom, (state, input) => {
+      state.accounts.set(input.to, balanceOf(state, input) + 1);
+    }),
+    close: command(byFrom, ({ accounts }, { to }) => accounts.delete(to)),
+    later: command(byFrom, (_, input, { setTimer }) => setTimer('', { afterMs: 9 }, 'pay', input)),
+    peek: command(byFrom, (state, input, { refuse }) => {
+      try {
+        return balanceOf(state, input);
+      } catch {
+        return refuse('UNKNOWN');
+      }
+    }),
+  },
+  queries: {
+    balance: query(byFrom, balanceOf),
+    anyBalance: query({ ...byFrom, unguarded: true }, balanceOf),
+  },
+});
+const own = { name: 'pay', input: { from: 'a', to: 'a' } } as const;
+
+test('a keyed command, timer or query at another key is found, also behind a refusal', async () => {
+  const input = { from: 'b', to: 'a' };
+  const message = /has the key "b", and must not use the entry "a"/;
+  await checkMachine(bank, {
+    commands: [own],
+    queries: { balance: [own.input], anyBalance: [input] },
   });
-  const own = { name: 'pay', input: { from: 'a', to: 'a' } } as const;
+  for (const name of ['pay', 'close', 'later', 'peek'] as const)
+    await assert.rejects(checkMachine(bank, { commands: [own, { name, input }] }), { message });
+  const checking = checkMachine(bank, { commands: [own], queries: { balance: [input] } });
+  await assert.rejects(checking, { message });
+});
+
+test('with a stateCodec, a keyed command that changes the entry of another key is found', async () => {
+  const machine = defineMachine({
+    initial: noAccounts,
+    keyed: true,
+    commands: bank.commands,
+    stateCodec: codecOf(noAccounts),
+  });
   await checkMachine(machine, { commands: [own] });
   for (const [name, to, message] of [
     ['pay', 'a', /"pay" has the key "b", but changes the entry "a"/],

@@ -1,17 +1,19 @@
-// What `checkMachine` does for services only: it fires their timers, and finds commands that change
-// a state in memory before they fail, or change the entries of other keys.
+// What `checkMachine` does for services only: it appends the steps of their leader. A state with a
+// `stateCodec` gets no views, so for that it also finds the commands that change the state before
+// they fail, or change the entries of other keys.
 
 import { isDeepStrictEqual } from 'node:util';
 import { must } from '../../../base/assert.ts';
 import { encode } from '../../../base/codec.ts';
 import { serviceStepCodec, serviceStepType } from '../../../ports/service-steps.ts';
-import type { CommittedEntry, StateMachine } from '../../../ports/state-machine.ts';
+import type { CommittedEntry, ProposalInput, StateMachine } from '../../../ports/state-machine.ts';
 import type { CommandContext, Operation } from '../../../services/commands/operations.ts';
 import type { AnyDefinition } from '../../../services/definition.ts';
 import { defineMachine } from '../../../services/machine.ts';
 import { keyedRows, mapsOf, watchReads } from '../../../services/memory/keyed.ts';
 import { Refused } from '../../../services/service/context.ts';
 import { callType } from '../../../services/service/formats.ts';
+import { versionsOf } from '../../../services/service/versions.ts';
 import { timestampAt } from '../../../time/timestamp.ts';
 import { describeDifference, shown } from '../../determinism/differences.ts';
 
@@ -20,12 +22,19 @@ export const firingsMax = 100;
 /** Copying the state is costly, so at most this many executions of each command are checked. */
 const copiesMax = 50;
 
+/** What makes the commands of a service transactions, as they are in a new cluster. */
+export function firstSteps(definition: AnyDefinition): ProposalInput[] {
+  const { isPlain, number: version } = versionsOf(definition).newest;
+  if (isPlain) return [];
+  return [{ type: serviceStepType, data: encode(serviceStepCodec, { kind: 'transact', version }) }];
+}
+
 /** The entries of the commands, and after them those that fire the timers, each at its time. */
 export async function withFirings(
   machine: StateMachine,
   commands: readonly CommittedEntry[],
 ): Promise<readonly CommittedEntry[]> {
-  if (commands[0]?.type !== callType) return commands;
+  if (commands.at(-1)?.type !== callType) return commands;
   const entries = [...commands];
   const data = encode(serviceStepCodec, { kind: 'fire' });
   await machine.apply(commands);
@@ -67,7 +76,7 @@ export async function findLateRefusal(
       const after = structuredClone(state);
       if (isDeepStrictEqual(before, after)) return;
       const how = thrown instanceof Refused ? 'refuses' : 'throws for';
-      mistake ??= `the command "${name}" changes the state ${describeDifference([before, after])}, and then ${how} ${given}\n  A change of a state in memory is not undone. Make all checks before the first change.`;
+      mistake ??= `the command "${name}" changes the state ${describeDifference([before, after])}, and then ${how} ${given}\n  A change of a state with a stateCodec is not undone. Make all checks before the first change.`;
     };
     return { threw };
   });

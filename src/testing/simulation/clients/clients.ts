@@ -49,7 +49,7 @@ export interface SeenOperation extends HistoryOperation<unknown, unknown> {
 }
 
 /** A read of the workload, with the last entry that the state machine had applied then. */
-export interface SeenRead extends Read<StateMachine> {
+export interface SeenRead extends Read {
   readonly partitionId: PartitionId;
   readonly index: LogIndex;
 }
