@@ -143,6 +143,8 @@ function handlerOf(methods: Fields): ProxyHandler<Collection> {
       const value = (raw as unknown as Fields)[name];
       if (typeof value === 'function') return byName.get(name) ?? value;
       if (name === Symbol.toStringTag && call.kind !== 'none') call.examined = raw;
+      // `JSON.stringify` asks for this, and makes `{}` of a real Map too.
+      else if (name === 'toJSON') call.examined = undefined;
       return value;
     },
     ...(writeTraps as ProxyHandler<object>),

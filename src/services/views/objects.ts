@@ -1,7 +1,6 @@
 // The view of a plain object. That of an array writes its properties in the same way.
 
 import { types } from 'node:util';
-import { defineProperty } from '../data/objects.ts';
 import { call, type Fields } from './call.ts';
 import { checkField, checkWrite, refuseIrreversible } from './rules.ts';
 import { isRecentlyNoted, noteUndo, undos } from './undo-log.ts';
@@ -63,8 +62,7 @@ export const writeTraps: ProxyHandler<Fields> = {
     checkField(raw, name);
     noteUndo(Object.hasOwn(raw, name) ? undos.assign : undos.remove, raw, name, raw[name]);
     hashValue(name);
-    defineProperty(raw, name as string, stored(value, raw, name));
-    return true;
+    return undos.define(raw, name, stored(value, raw, name));
   },
   preventExtensions: (raw) => !Object.isExtensible(raw) || refuseLock(),
   setPrototypeOf: refuseLock,

@@ -273,6 +273,19 @@ test('what could not be undone or stored is refused', () => {
   assert.deepEqual(replica.state, initial());
 });
 
+test('data as a prototype neither breaks an undo nor gives an object two views', () => {
+  const initial = () => ({ record: { size: 2 } as object, other: {} });
+  const replica = replicaOf(initial);
+  const isSame = replica.run(({ record, other }) => {
+    Reflect.set(record, '__proto__', Object.freeze({ size: 1, other }));
+    return Reflect.get(record, 'other') === other;
+  });
+  const deleting: Script<typeof replica.state> = ({ record }, { refuse }) =>
+    refuse(`${Reflect.deleteProperty(record, 'size')}`);
+  assert.throws(() => replica.run(deleting), { code: 'COMMAND_REFUSED' });
+  assert.deepEqual([isSame, Object.entries(replica.state.record)], [true, [['size', 2]]]);
+});
+
 test('a view that is kept after its call can be read, but not written', () => {
   const replica = replicaOf(everything);
   let kept = everything();
@@ -294,11 +307,11 @@ test('a function that would miss the entries of a view fails', () => {
   // lodash tries that write in most of its functions.
   const answer = replica.ask(([map]) => [
     Reflect.set(map, Symbol.toStringTag, undefined),
-    String(map),
     [...map],
+    String(map),
     JSON.stringify(map),
   ]);
-  assert.deepEqual(answer, [false, '[object Map]', [['a', 1]], '{}']);
+  assert.deepEqual(answer, [false, [['a', 1]], '[object Map]', '{}']);
 });
 
 test('a query inside another call leaves that call its views, its rights and structuredClone', () => {

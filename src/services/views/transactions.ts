@@ -69,7 +69,7 @@ export function endQuery(call: Call): Error | undefined {
   return violation;
 }
 
-/** Runs `work`, and ends the queries that it leaves open: one that is broken off runs no `finally`. */
+/** Ends the queries that `work` leaves open, because one that is broken off runs no `finally`. */
 export function endingQueries<Result>(work: () => Result): Result {
   const outer = running;
   try {

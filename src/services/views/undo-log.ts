@@ -1,6 +1,5 @@
 // Notes how to take back each write of a command, and takes them back in reverse order.
 
-import { defineProperty } from '../data/objects.ts';
 import { type Call, type Collection, call, type Fields, type Undo } from './call.ts';
 import { violated } from './rules.ts';
 
@@ -16,7 +15,14 @@ export const undos = {
     // The write may have failed, because the property is not writable.
     Reflect.set(raw, name, old);
   },
-  define: (raw: Fields, name: string, old: unknown): void => defineProperty(raw, name, old),
+  /** An assignment would fail at a frozen prototype that has the name. */
+  define: (raw: Fields, name: PropertyKey, value: unknown): boolean =>
+    Reflect.defineProperty(raw, name, {
+      value,
+      writable: true,
+      enumerable: true,
+      configurable: true,
+    }),
   remove: (raw: Fields, name: PropertyKey): unknown => Reflect.deleteProperty(raw, name),
   prototype: (raw: Fields, _: unknown, old: object): unknown => Reflect.setPrototypeOf(raw, old),
   unshift: (raw: unknown[], _: unknown, old: unknown): unknown => raw.unshift(old),

@@ -20,7 +20,7 @@ export type Handlers = Readonly<Record<Kind, ProxyHandler<never>>>;
 export const rawKey: unique symbol = Symbol('raw');
 
 /** A call on one record needs fewer views, and so leaves nothing on the heap. */
-export const briefCountMax = 16;
+const briefCountMax = 16;
 /** Up to this many objects that a command has added, a search is quicker than a Set. */
 const searchedCountMax = 16;
 
@@ -44,11 +44,17 @@ class Kept extends Lender {
   }
 }
 
+/** The view of an object that is not extensible. */
+interface LockedView {
+  /** The object itself, if it is frozen and has only primitives. */
+  readonly view: object;
+  readonly isFrozen: boolean;
+  /** The target of a frozen object's view, while that target still holds raw objects. */
+  unfilledTarget?: Fields | undefined;
+}
+
 /** JavaScript may come to refuse a private field to an object that is not extensible. */
-const sealedViews = new WeakMap<object, object>();
-const frozenViews = new WeakMap<object, object>();
-/** For a frozen object, the target of its view while that target still holds raw objects. */
-const unfilledTargets = new WeakMap<object, Fields>();
+const lockedViews = new WeakMap<object, LockedView>();
 
 /** What the application's code gets for a value of the state. */
 export function viewOf<Value>(value: Value): Value {
@@ -58,8 +64,9 @@ export function viewOf<Value>(value: Value): Value {
 }
 
 function checkedViewOf(raw: object, kept: object | undefined): object {
-  if (call.added.length > 0 && isAdded(raw)) return raw;
-  if (!Object.isExtensible(raw)) return lockedViewOf(raw);
+  // An object inherits views if the command has given it a new object as its prototype.
+  if (call.added.length > 0 && (isAdded(raw) || rawOf(raw) !== raw)) return raw;
+  if (!Object.isExtensible(raw)) return handedLockedViewOf(raw);
   return kept ?? briefViewOf(raw);
 }
 
@@ -135,33 +142,42 @@ function saved(raw: object): object {
   return raw;
 }
 
-function lockedViewOf(raw: object): object {
-  const view = lastingViewOf(raw);
-  if (view === raw) return saved(raw);
-  const target = unfilledTargets.get(raw);
-  if (target !== undefined) fill(raw, target);
+function handedLockedViewOf(raw: object): object {
+  const locked = lockedViewOf(raw);
+  if (locked === undefined) return saved(raw);
+  const { unfilledTarget: target } = locked;
+  if (target !== undefined) {
+    for (const [name, value] of Object.entries(raw))
+      if (isObject(value)) Reflect.set(target, name, lastingViewOf(value));
+    Object.freeze(target);
+    locked.unfilledTarget = undefined;
+  }
+  return locked.view;
+}
+
+/** The view of an object, which is kept. That of a frozen object may still be unfilled. */
+function lastingViewOf(raw: object): object {
+  if (!Object.isExtensible(raw)) return lockedViewOf(raw)?.view ?? raw;
+  if (kindOf(raw) === undefined) return raw;
+  const view = Kept.viewOf(raw) ?? briefViewOf(raw);
+  keep(raw, view);
   return view;
 }
 
-/** The view of an object, which is kept. For a frozen object, it may still be unfilled. */
-function lastingViewOf(raw: object): object {
-  const kind = kindOf(raw);
-  if (kind === undefined) return raw;
-  if (Object.isExtensible(raw)) {
-    const view = Kept.viewOf(raw) ?? briefViewOf(raw);
-    keep(raw, view);
-    return view;
-  }
-  const known = frozenViews.get(raw);
-  if (known !== undefined) return known;
+/** Undefined for an object that gets no view. */
+function lockedViewOf(raw: object): LockedView | undefined {
+  const known = lockedViews.get(raw);
+  const kind = known?.isFrozen ? undefined : kindOf(raw);
+  if (kind === undefined) return known;
   // The entries of a frozen Map or Set can still change.
   const isFrozen = (kind === 'Object' || kind === 'Array') && Object.isFrozen(raw);
-  const views = isFrozen ? frozenViews : sealedViews;
-  if (!views.has(raw)) {
-    views.set(raw, isFrozen ? frozenViewOf(raw) : new Proxy(raw as never, handlers[kind]));
-    call.unviewedCount -= 1;
-  }
-  return views.get(raw) as object;
+  if (known !== undefined && !isFrozen) return known;
+  const locked = isFrozen
+    ? frozenViewOf(raw)
+    : { view: new Proxy(raw as never, handlers[kind]), isFrozen };
+  lockedViews.set(raw, locked);
+  call.unviewedCount -= 1;
+  return locked;
 }
 
 /**
@@ -169,28 +185,21 @@ function lastingViewOf(raw: object): object {
  * frozen copy that holds views. It is filled when the view is first handed out, because filling the
  * copies of all frozen objects below it at once would recurse.
  */
-function frozenViewOf(raw: object): object {
+function frozenViewOf(raw: object): LockedView {
   const values = Object.values(raw);
   // V8 calls a sealed array without items frozen, although its length can change.
   const isImmutable = values.length > 0 || !Array.isArray(raw);
-  if (isImmutable && !values.some(isObject)) return raw;
-  const target = shallowCopyOf(raw) as Fields;
-  unfilledTargets.set(raw, target);
-  return new Proxy(target, {
-    get(_, name) {
+  if (isImmutable && !values.some(isObject)) return { view: raw, isFrozen: true };
+  const unfilledTarget = shallowCopyOf(raw) as Fields;
+  const view = new Proxy(unfilledTarget, {
+    get(target, name) {
       if (name === rawKey) return raw;
       // This fills a frozen value, and saves a Date.
       viewOf((raw as Fields)[name]);
       return target[name];
     },
   });
-}
-
-function fill(raw: object, target: Fields): void {
-  for (const [name, value] of Object.entries(raw))
-    if (isObject(value)) Reflect.set(target, name, lastingViewOf(value));
-  Object.freeze(target);
-  unfilledTargets.delete(raw);
+  return { view, isFrozen: true, unfilledTarget };
 }
 
 /** An array or object with the same properties and prototype, which is not locked. */

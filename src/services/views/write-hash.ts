@@ -6,7 +6,7 @@ import { withNumber, withText, withWord } from '../data/quick-hash.ts';
 import { call } from './call.ts';
 
 /** Of a longer text, only the length counts, and of a longer byte array also its beginning. */
-export const hashedLengthMax = 4_096;
+const hashedLengthMax = 4_096;
 
 /** Arbitrary, and large so that they differ from the small numbers that a state tends to have. */
 const salts = { true: 0x6a09_e667, false: 0x3c6e_f372, other: 0x510e_527f } as const;

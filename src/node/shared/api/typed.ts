@@ -80,8 +80,8 @@ interface TypedCalls<State, Command, Result, Queries, Without extends string> {
   rollback(ticket: string, options?: WaitOptions): Promise<void>;
   /**
    * Calls `reader` with this node's state, in which the entries up to `index` are applied. `reader`
-   * fails if it writes, and must not use the state after an `await`. If `reader` returns data, the caller
-   * gets a copy.
+   * fails if it writes, and must not use the state after an `await`. If `reader` returns data, the
+   * caller gets a copy.
    *
    * @throws NO_REPLICA this node has no replica: use `query`
    */
