@@ -84,6 +84,11 @@ export interface Agenda {
   readonly _hasInitialEntries?: boolean;
   /** Likewise, once it has applied the step `confine`. */
   readonly _isConfined?: boolean;
+  /**
+   * Only a service of the application has it, if the step `transact` matters to it. `wanted`: the
+   * state's version needs the step. `later`: only a later version does.
+   */
+  readonly _transactions?: 'inUse' | 'wanted' | 'later' | undefined;
   /** Only the workflows report this: the bytes that they can drop for a full memory, by rank. */
   readonly _sheddableBytes?: readonly number[];
   /** Only the library's machines report this, while there are later versions than the state's. */
@@ -160,9 +165,9 @@ export interface InitialCopy {
 }
 
 /**
- * Tells a state in memory its keys. A partition without a version begins as by `journal`, but only
- * with the entries of these keys. One that is in `version` drops those of `copies` that still have
- * their digest. 0.12.0 stops at this step.
+ * Tells a state in memory its keys. A partition without a version begins as by `transact`, but
+ * only with the entries of these keys. One that is in `version` drops those of `copies` that still
+ * have their digest. 0.12.0 stops at this step.
  */
 export interface ConfineStep {
   readonly kind: 'confine';

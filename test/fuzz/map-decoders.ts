@@ -286,6 +286,7 @@ export const mapDecoders: readonly Decoder[] = [
   described('map-command', mapCommandCodec, [...commands, ...machineCommands]),
   described('service-step', serviceStepCodec, [
     { kind: 'switch', version: 2 },
+    { kind: 'transact', version: 2 },
     {
       kind: 'confine',
       version: 1,

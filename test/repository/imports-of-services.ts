@@ -59,7 +59,7 @@ export const importsOfServices: Readonly<Record<string, readonly string[]>> = {
   'node/machines': ['services/instance', 'services/machine', 'services/service/versions'],
   'node/replays': ['services/commands/recent-outcomes', 'services/instance', 'services/machine'],
   'node/replica/appending/appending': [
-    'node/replica/services/steps/statement-limit',
+    'node/replica/services/steps/leading-steps',
     'node/replica/service-versions/own-version',
   ],
   'node/replica/apply/applier': [

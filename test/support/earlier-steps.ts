@@ -27,7 +27,8 @@ function withhold(): never {
 
 /** A new partition begins with the first format of the journal. */
 export function withFirstJournal(step: LeaderStep): LeaderStep {
-  return step.kind === 'journal' ? { kind: 'begin', version: step.version } : step;
+  const upgrades = step.kind === 'journal' || step.kind === 'transact';
+  return upgrades ? { kind: 'begin', version: step.version } : step;
 }
 
 /** Timers fire without the step from which on those that throw are kept. */

@@ -7,14 +7,14 @@ import { correctedBeforeMs, stampMsFor } from '../../base/log-time.ts';
 import type { Agenda, JournalStage } from '../../ports/service-steps.ts';
 import type { Replica } from './apply-entry.ts';
 import { latestCodeIds } from './code-ids.ts';
-import { workflowsKey } from './commands.ts';
+import { isOfLibrary, workflowsKey } from './commands.ts';
 import { isGuardWanted } from './consumers.ts';
 import { isCrowdedByRefusals } from './earlier/journal-upgrade.ts';
 import { blockingConsumerOf, isSweepWanted, journalBoundsOf } from './journal.ts';
 import { isJournalUpgraded } from './journal-watermarks.ts';
 import { isBlockedByOutbox } from './messages/outgoing-messages.ts';
 import { sheddableBytesOf } from './shedding.ts';
-import { canSplit } from './store.ts';
+import { canSplit, storageOf } from './store.ts';
 import { findVersion, type Version, type Versions, versionsBetween } from './versions.ts';
 
 export function agendaOf(replica: Replica): Agenda {
@@ -33,6 +33,7 @@ export function agendaOf(replica: Replica): Agenda {
     (blockingConsumerOf(store, version) || isBlockedByOutbox(store, version, nextTimer.command));
   const dueMs = isTimerBlocked ? undefined : nextTimer?.dueMs;
   const sheddableBytes = currentVersion && sheddableBytesOf(store, currentVersion);
+  const transactions = transactionStage(replica, currentVersion ?? newest);
   const { lacked } = replica;
   // Nobody can take a field out of a frozen version that a later one has replaced.
   const isReplaced = newest.definition._code !== undefined && header.version !== newest.number;
@@ -69,10 +70,27 @@ export function agendaOf(replica: Replica): Agenda {
     ...(isGuardWanted(header) && { _isGuardWanted: true }),
     ...(store.hasInitialEntries && { _hasInitialEntries: true }),
     ...(header.keys && { _isConfined: true }),
+    ...(transactions && { _transactions: transactions }),
     ...(sheddableBytes && { _sheddableBytes: sheddableBytes }),
     ...(currentVersion &&
       currentVersion.number < newest.number && { _migrations: migrationsOf(replica) }),
   };
+}
+
+function transactionStage({ store, versions }: Replica, version: Version): Agenda['_transactions'] {
+  if (store.header.hasTransactions) return 'inUse';
+  const { builds, newest } = versions;
+  if (isOfLibrary(newest.definition)) return undefined;
+  if (gainsByTransactions(version)) return 'wanted';
+  const isGainingLater = (each: Version): boolean =>
+    each.number > store.header.version && gainsByTransactions(each);
+  return (builds ? [newest] : versions.all).some(isGainingLater) ? 'later' : undefined;
+}
+
+/** Other versions get no step `transact`, because it rules out a downgrade. */
+function gainsByTransactions({ definition }: Version): boolean {
+  if (definition.commands === undefined) return false;
+  return storageOf(definition)?.canSplit ?? definition.stateCodec === undefined;
 }
 
 function hasFailedTimers({ store }: Replica): boolean {

@@ -23,7 +23,7 @@ import { hearsLeader, isCrowded } from '../replicas.ts';
 import { reviewSleep } from '../sleep/sleeping.ts';
 import type { Replicas } from '../state/context.ts';
 import { isLagging } from '../state/lag.ts';
-import { hasReplica, type Partition } from '../state/partition.ts';
+import { hasReplica, lacksTransactions, type Partition } from '../state/partition.ts';
 import { isQueueFull } from '../storage/queue.ts';
 import { guard, markDirty, unwatch, watch } from '../turns.ts';
 
@@ -63,8 +63,10 @@ export function sweepPartitions(replicas: Replicas): void {
     if (partition.proposals.entries > 0) turns.writingCount += 1;
     if (hasCallers(partition)) {
       expireProposals(replicas, partition);
-      // A change that waits for its voters gets its verdict in time, even if the leader sleeps.
-      if (partition.proposals.queue[0]?.systemType === systemTypes.membership)
+      // A change that waits for its voters gets its verdict in time, even if the leader sleeps. So
+      // does a command that waits for a founder.
+      const [first] = partition.proposals.queue;
+      if (first?.systemType === systemTypes.membership || (first && lacksTransactions(partition)))
         markDirty(replicas, partition);
       sweepReads(replicas, partition);
       expireLeaderWaits(replicas, partition);

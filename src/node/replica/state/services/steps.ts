@@ -128,6 +128,8 @@ export interface VersionState {
    * version. @owner replica/service-versions
    */
   facts: Omit<Agenda, 'dueMs' | 'correctedBeforeMs'>;
+  /** The answers that a machine in another thread still owes. @owner replica/service-versions */
+  reviewCount: number;
   /** The last switch that was applied since the start, or 0. @owner replica/service-versions */
   switchIndex: LogIndex;
   /** The most recent dry run that has ended. */
@@ -144,6 +146,10 @@ export interface VersionState {
    * which term. `bytes` is undefined if the outcome of that step is unknown.
    */
   statementLimit?: { readonly term: Term; readonly bytes: number | undefined };
+  /** The last step `switch` that this node has submitted as the leader. */
+  lastSwitch?: SubmittedStep;
+  /** Likewise, the last step `transact`. */
+  lastTransact?: SubmittedStep;
   /** When this node, as the leader, has last dropped the copies of the entries of `initial`. */
   withoutCopies?: { readonly version: number; readonly rangeVersion: number };
   /** Whether the entry `begin`, which sets the first version, is queued or not applied yet. */
@@ -152,6 +158,12 @@ export interface VersionState {
   awaitedUntilTick: number;
   /** Some built-in machines switch only when a call needs a later version: the last such need. */
   demand?: { readonly version: number; readonly untilTick: number };
+}
+
+/** The proposal of a step. Both numbers are 0 unless it was appended. */
+interface SubmittedStep {
+  readonly term: Term;
+  readonly firstIndex: LogIndex;
 }
 
 export interface DryRun {

@@ -1,9 +1,20 @@
-// Writes into the log how much memory one SQL statement of a command may hold, so that all replicas
-// fail the same commands (`sqlite/statement-memory.ts`). The leader takes that limit from its own
-// heap, and appends it before the first write or timer of its term. It ends with the term, because
-// the next leader may have another heap.
+// The steps that the leader puts at the front of the queue when a write or timer needs them. So the
+// write waits for no round trip, and an idle partition gets no step.
+//
+// - The limit says how much memory one SQL statement of a command may hold, so that all replicas
+//   fail the same commands (`sqlite/statement-memory.ts`). The leader takes it from its own heap.
+//   It ends with the term, because the next leader may have another heap.
+// - `transact` makes commands transactions, once the cluster's generation allows that. A new
+//   partition begins with it (`version-switch.ts`).
 
 import { type LeaderStep, statementLimitStep } from '../../../../ports/service-steps.ts';
+import { founderUnheard } from '../../proposals/errors.ts';
+import { isAtVersion } from '../../range-versions.ts';
+import {
+  type CommandWait,
+  commandWaitOf,
+  runsCommands,
+} from '../../service-versions/own-version.ts';
 import type { Replicas } from '../../state/context.ts';
 import type { Partition } from '../../state/partition.ts';
 import type { Proposal } from '../../state/proposals.ts';
@@ -51,4 +62,36 @@ function dueLimitOf(replicas: Replicas, partition: Partition): number | undefine
   const loggedBytes = statementLimit?.term === raft.currentTerm ? statementLimit.bytes : 0;
   if (ownBytes === loggedBytes || replicas.cluster.genesis.isReadOnly) return undefined;
   return mayAppendSteps(replicas, partition) ? ownBytes : undefined;
+}
+
+/**
+ * Puts `transact` at the front of the queue, if the first proposal waits for it. A step that is
+ * refused or lost leaves the commands waiting for the next one.
+ * @returns whether it has tried
+ */
+export function trySubmitTransact(replicas: Replicas, partition: Partition): boolean {
+  if (commandWaitOf(replicas, partition) !== 'step') return false;
+  const { versionState, keyRange, proposals } = partition;
+  const [first] = proposals.queue;
+  if (versionState === undefined || first === undefined || !runsCommands(first)) return false;
+  if (!isAtVersion(partition, keyRange.applied.version)) return false;
+  submitStep(replicas, partition, { kind: 'transact', version: versionState.facts.version }).catch(
+    (error: unknown) => noteStepFailed(replicas, partition, error),
+  );
+  return true;
+}
+
+/**
+ * A founder is normally heard within a moment. After an election timeout of silence, commands are
+ * refused, because its removal would otherwise wait behind them.
+ * @throws PROPOSAL_DROPPED
+ */
+export function checkWait(
+  { peers, settings }: Replicas,
+  partition: Partition,
+  wait: CommandWait,
+): void {
+  if (typeof wait === 'string') return;
+  const { silentTicks = 0 } = peers.table.get(wait.founder) ?? {};
+  if (silentTicks >= settings.electionTicks) throw founderUnheard(partition, wait.founder);
 }

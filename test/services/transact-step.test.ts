@@ -1,0 +1,359 @@
+// The step `transact` precedes the first command that may be a transaction, and what it sets lasts.
+// `holdGeneration: 14` writes the entries of a cluster from before the step.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { decode, encode } from '../../src/base/codec.ts';
+import { hashEnd, keyRange } from '../../src/cluster/hash-ranges.ts';
+import { command, defineMachine, type NodeOptions, restoreBackup } from '../../src/index.ts';
+import {
+  type Agenda,
+  type LeaderStep,
+  serviceStepCodec,
+  serviceStepType,
+} from '../../src/ports/service-steps.ts';
+import type { ProposalInput, StateMachine } from '../../src/ports/state-machine.ts';
+import { recipeMachine } from '../../src/recipes/index.ts';
+import { sqlite } from '../../src/sqlite/index.ts';
+import { bytesOfSnapshot, snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
+import { systemClock } from '../../src/time/system-clock.ts';
+import { workflowMachine } from '../../src/workflows/index.ts';
+import { backedUp, membersOf, restored } from '../support/backups.ts';
+import { asGeneration } from '../support/earlier-version.ts';
+import { electionMs, type NodeCluster, nodeCluster } from '../support/node-cluster.ts';
+import { sqliteReplica } from '../support/sqlite-replica.ts';
+
+type Counts = Map<string, number>;
+type Factory = () => StateMachine;
+
+const byKey = { key: (key: string) => key };
+const initial = (): Counts => new Map();
+const add = (state: Counts, key: string): number => {
+  state.set(key, (state.get(key) ?? 0) + 1);
+  return state.get(key) ?? 0;
+};
+const commands = {
+  add: command(byKey, add),
+  fail: command(byKey, (state: Counts, key, { refuse }) => {
+    add(state, key);
+    refuse('NO');
+  }),
+  remind: command(byKey, (_state: Counts, key, context): void => {
+    context.setTimer('t', { afterMs: 100 * electionMs }, counts.commands.add, key);
+  }),
+};
+const counts = defineMachine({ initial, keyed: true, commands });
+const held = { holdGeneration: 14 };
+const free = { holdGeneration: 15 };
+
+const idle = { commands: { add: command(byKey, () => {}) } };
+const schema = 'CREATE TABLE t (k)';
+const withKeys = defineMachine({ initial: sqlite({ schema, keys: { t: 'k' } }), ...idle });
+const withoutKeys = defineMachine({ initial: sqlite({ schema }), ...idle });
+const stateCodec = { encode: () => new Uint8Array(1), decode: initial };
+const withCodec = defineMachine({ initial, stateCodec, ...idle });
+const plain = defineMachine({ initial, apply: add });
+
+const stepEntry = (step: LeaderStep): ProposalInput => ({
+  type: serviceStepType,
+  data: encode(serviceStepCodec, step),
+});
+const adding = (key: string): ProposalInput => counts.encode({ name: 'add', input: key });
+
+/** The entries that each node has applied since its start: the kind of a step, or `write`. */
+const applied = new WeakMap<NodeCluster, Map<string, string[]>>();
+
+interface Start extends Partial<NodeOptions> {
+  /** Runs before a step is applied. */
+  readonly onStep?: (step: LeaderStep) => Promise<void> | undefined;
+  /** Runs before `agenda` answers, as in another thread. */
+  readonly onAgenda?: () => Promise<void>;
+}
+
+/** Gives a node the service within a raw machine, which notes the entries. */
+function watched(cluster: NodeCluster, nodeId: string, service: Factory, start: Start = {}) {
+  const { onStep, onAgenda, ...settings } = start;
+  const kinds: string[] = [];
+  applied.set(cluster, (applied.get(cluster) ?? new Map<string, string[]>()).set(nodeId, kinds));
+  const stateMachine = (): StateMachine => {
+    const machine = service();
+    const agenda = (): Agenda => machine.agenda?.() as Agenda;
+    return {
+      ...machine,
+      agenda: onAgenda ? () => Promise.resolve(agenda()).finally(onAgenda) : agenda,
+      async apply(entries) {
+        for (const { type, data } of entries) {
+          const step = type === serviceStepType ? decode(serviceStepCodec, data) : undefined;
+          if (step) await onStep?.(step);
+          kinds.push(step?.kind ?? 'write');
+        }
+        return await machine.apply(entries);
+      },
+    };
+  };
+  return { stateMachine, ...settings };
+}
+
+async function deploy(cluster: NodeCluster, service: Factory, start?: Start): Promise<void> {
+  for (const nodeId of cluster.nodeIds) if (cluster.seat(nodeId).node) await cluster.crash(nodeId);
+  await cluster.drive(
+    Promise.all(
+      cluster.nodeIds.map((id) => cluster.begin(id, watched(cluster, id, service, start))),
+    ),
+  );
+}
+
+async function started(service: Factory, start?: Start, nodes = 3): Promise<NodeCluster> {
+  const cluster = nodeCluster({ nodes });
+  await deploy(cluster, service, start);
+  return cluster;
+}
+
+const kindsOn = (cluster: NodeCluster, nodeId = 'a'): string =>
+  applied.get(cluster)?.get(nodeId)?.join(' ') ?? '';
+const submit = (cluster: NodeCluster, { type, data } = adding('k'), nodeId = 'a') =>
+  cluster.node(nodeId).replicate(1, type, data);
+const write = (...given: Parameters<typeof submit>) => given[0].drive(submit(...given));
+const sleep = (cluster: NodeCluster, ms: number) =>
+  new Promise<void>((resolve) => void cluster.time.setTimer(ms, resolve));
+
+async function wayBack(cluster: NodeCluster): Promise<string> {
+  const { generation, endedBy } = (await cluster.drive(cluster.node('a').upgradeStatus())).wayBack;
+  return [generation, ...endedBy].join(' ');
+}
+
+test('a new partition begins with the step, which ends the way back', async () => {
+  await using cluster = await started(counts);
+  await write(cluster);
+  assert.equal(kindsOn(cluster), 'transact write');
+  assert.equal(await wayBack(cluster), '15 transactions');
+});
+
+test('only a service that gains by the step gets it', async () => {
+  const stageOf = async (service: Factory) => (await service().agenda?.())?._transactions;
+  for (const service of [counts, withKeys]) assert.equal(await stageOf(service), 'wanted');
+  for (const service of [withoutKeys, withCodec, plain, recipeMachine, workflowMachine])
+    assert.equal(await stageOf(service as Factory), undefined);
+  await using cluster = await started(withCodec);
+  await write(cluster);
+  assert.deepEqual([kindsOn(cluster), await wayBack(cluster)], ['journal write', '14']);
+});
+
+for (const nodes of [1, 3])
+  test(`on ${nodes} nodes, the step comes with the first write after a hold, and only once`, async () => {
+    await using cluster = await started(counts, held, nodes);
+    await write(cluster);
+    assert.deepEqual([kindsOn(cluster), await wayBack(cluster)], ['journal write', '14']);
+    await deploy(cluster, counts, free);
+    await cluster.run(20 * electionMs);
+    assert.equal(await wayBack(cluster), '14');
+    await cluster.drive(Promise.all(cluster.nodeIds.map((id) => submit(cluster, adding(id), id))));
+    await deploy(cluster, counts, free);
+    await cluster.run(20 * electionMs);
+    await write(cluster);
+    assert.equal(kindsOn(cluster), `journal write transact${' write'.repeat(nodes + 1)}`);
+  });
+
+test("a single node's very first write after its upgrade follows the step", async () => {
+  await using cluster = await started(counts, held, 1);
+  await write(cluster);
+  await deploy(cluster, counts, free);
+  await write(cluster);
+  assert.equal(kindsOn(cluster), 'journal write transact write');
+});
+
+test('the first write does not wait until the step is committed', async () => {
+  await using cluster = await started(counts, held);
+  await write(cluster);
+  await deploy(cluster, counts, free);
+  await cluster.run(10 * electionMs);
+  await cluster.makeLeader('a');
+  const lastIndex = () => cluster.node('a').status().partitions[1]?.lastIndex ?? 0;
+  const before = lastIndex();
+  cluster.isolate(['a']);
+  const lost = submit(cluster).catch(() => {});
+  await cluster.run(2);
+  assert.equal(lastIndex(), before + 2);
+  // That step is lost with its leader, and the next leader appends its own.
+  await cluster.run(10 * electionMs);
+  await write(cluster, adding('k'), 'b');
+  await cluster.drive(lost);
+  assert.equal(kindsOn(cluster, 'b'), 'journal write transact write');
+});
+
+test('a timer fires only after the step', async () => {
+  await using cluster = await started(counts, held);
+  await write(cluster, counts.encode({ name: 'remind', input: 'k' }));
+  await deploy(cluster, counts, free);
+  await cluster.run(110 * electionMs);
+  assert.match(kindsOn(cluster), /^journal write \w+ transact fire$/);
+});
+
+for (const [name, previous] of Object.entries({ 'with apply': plain, 'with a codec': withCodec })) {
+  const next = defineMachine({ version: 2, previous: previous as never, initial, commands });
+  const nextAdding = next.encode({ name: 'add', input: 'k' });
+  const firstWrite = previous === plain ? plain.encode('k') : adding('k');
+
+  /** A cluster whose switch is committed, and takes long to apply. */
+  async function switching(hasThread = false): Promise<NodeCluster> {
+    const cluster = await started(previous);
+    await write(cluster, firstWrite);
+    let isSwitching = false;
+    await deploy(cluster, next, {
+      onStep({ kind }) {
+        isSwitching ||= kind === 'switch';
+        return kind === 'switch' ? sleep(cluster, 8 * electionMs) : undefined;
+      },
+      ...(hasThread && { onAgenda: () => sleep(cluster, 30) }),
+    });
+    await cluster.until(() => isSwitching, 'the switch is being applied');
+    return cluster;
+  }
+
+  for (const hasThread of [false, true])
+    test(`after a version ${name}, no write passes between switch and step${hasThread ? ', in a thread' : ''}`, async () => {
+      await using cluster = await switching(hasThread);
+      await write(cluster, nextAdding);
+      assert.match(kindsOn(cluster), /write switch transact write$/);
+    });
+
+  test(`after a version ${name}, nor does one under a leader that has inherited the switch`, async () => {
+    await using cluster = await switching();
+    await cluster.run(20);
+    const leader = await cluster.leader();
+    await cluster.crash(leader);
+    const heir = await cluster.leader();
+    assert.doesNotMatch(kindsOn(cluster, heir), /switch/);
+    await write(cluster, nextAdding, heir);
+    assert.match(kindsOn(cluster, heir), /write switch transact write$/);
+  });
+}
+
+/** "c" has formed the cluster with 0.12.0, and has failed before anybody has noted its release. */
+async function withUnheardFounder(): Promise<NodeCluster> {
+  const cluster = nodeCluster();
+  await cluster.drive(Promise.all(cluster.nodeIds.map((id) => beginAs(cluster, id, id === 'c'))));
+  await cluster.makeLeader('a');
+  await write(cluster);
+  await cluster.crash('c');
+  for (const nodeId of 'ab') {
+    const { releases, table } = cluster.seat(nodeId).layers?.peers ?? assert.fail();
+    releases.clusterLevel = 0;
+    Object.assign(table.get('c') ?? {}, { gossipedVersions: undefined });
+  }
+  return cluster;
+}
+
+function beginAs(cluster: NodeCluster, nodeId: string, isEarlier: boolean) {
+  const transport = cluster.network.transport();
+  const start = { transport: isEarlier ? asGeneration(14, transport) : transport };
+  const opening = cluster.begin(nodeId, watched(cluster, nodeId, counts, start));
+  cluster.seat(nodeId).transport = transport;
+  return opening;
+}
+
+for (const [isEarlier, kinds] of [
+  [true, 'journal write write'],
+  [false, 'journal write transact write'],
+] as const)
+  test(`a write waits for a founder of ${isEarlier ? 'the last' : 'this'} release`, async () => {
+    await using cluster = await withUnheardFounder();
+    const writing = submit(cluster);
+    await cluster.run(electionMs / 2);
+    assert.equal(kindsOn(cluster), 'journal write');
+    await cluster.drive(Promise.all([beginAs(cluster, 'c', isEarlier), writing]));
+    assert.equal(kindsOn(cluster), kinds);
+  });
+
+test('a founder that stays silent is named to the callers, and can be removed', async () => {
+  await using cluster = await withUnheardFounder();
+  const { type, data } = adding('k');
+  const hurried = cluster.node('a').replicate(1, type, data, { timeoutMs: 20 });
+  assert.match((await cluster.driveFailure(hurried)).message, /^"c" has not been heard/);
+  for (const nodeId of 'ba') {
+    const { code, message } = await cluster.driveFailure(submit(cluster, adding('k'), nodeId));
+    assert.equal(code, 'PROPOSAL_DROPPED');
+    assert.match(message, /^"c" has not been heard since the cluster was formed.*or remove it/);
+  }
+  await cluster.drive(cluster.node('a').setMembers({ c: 'removed' }));
+  await write(cluster);
+  assert.equal(kindsOn(cluster), 'journal write transact write');
+});
+
+test('a partition that begins with its own entries of `initial` needs no further step', async () => {
+  const tills = () => new Map(Array.from('abcdefgh', (key) => [key, 0]));
+  const service = defineMachine({ initial: tills, keyed: true, commands });
+  await using cluster = nodeCluster({ partitions: 2, settings: { stateMachine: service } });
+  await cluster.openAll();
+  await cluster.run(10 * electionMs);
+  assert.equal(await wayBack(cluster), '15 ownEntries transactions');
+});
+
+for (const [age, start, kinds] of [
+  ['from before the step gets it', held, /^(journal write )?transact write$/],
+  ['from after the step keeps it', free, /^(transact write )?write$/],
+] as const)
+  test(`a restored backup ${age} (slow)`, async (t) => {
+    await using cluster = await started(counts, start);
+    await write(cluster);
+    const { directory } = await backedUp(t, cluster, 'a');
+    await using copy = await restored(directory, { settings: { stateMachine: counts } });
+    await deploy(copy, counts);
+    await copy.run(10 * electionMs);
+    await write(copy);
+    assert.match(kindsOn(copy), kinds);
+  });
+
+test('an empty partition of a read-only copy gets its first version (slow)', async (t) => {
+  await using cluster = nodeCluster({ nodes: 1, machine: undefined });
+  await cluster.openAll();
+  await cluster.leader();
+  const { directory } = await backedUp(t, cluster, 'a');
+  await using copy = nodeCluster({ nodes: 1, seed: 2 });
+  const wal = copy.seat('a').disk.attach(systemClock);
+  await restoreBackup({ directory, readOnly: true, wal, nodeId: 'a', members: membersOf(copy) });
+  await deploy(copy, counts);
+  await copy.run(10 * electionMs);
+  assert.equal(kindsOn(copy), 'transact');
+});
+
+const lower = keyRange({ fromHash: 0, endHash: hashEnd / 2 }, 'key');
+const upper = keyRange({ fromHash: hashEnd / 2, endHash: hashEnd }, 'key');
+
+for (const [store, service] of Object.entries({ memory: counts, SQLite: withKeys }))
+  test(`in ${store}, the step outlasts snapshots, splits and merges`, async () => {
+    await using replicas = new AsyncDisposableStack();
+    async function after(kind?: 'journal' | 'transact'): Promise<Required<StateMachine>> {
+      const { machine } = replicas.use(sqliteReplica(service as never));
+      const place = { partitionId: 1, index: 1, term: 1, timestamp: 0, restored: false };
+      if (kind) await machine.apply([{ ...place, ...stepEntry({ kind, version: 1 }) }]);
+      return machine;
+    }
+    const has = async (machine: Required<StateMachine>) =>
+      (await machine.agenda())._transactions === 'inUse';
+    const dataOf = async (pieces: ReturnType<Required<StateMachine>['snapshot']>) =>
+      snapshotDataOf(await bytesOfSnapshot(await pieces));
+
+    const [whole, copy, part] = [await after('transact'), await after(), await after()];
+    await copy.restore(await dataOf(whole.snapshot()));
+    await part.restore(await dataOf(whole.snapshotRange(upper)));
+    await whole.restoreRange(upper, undefined);
+    for (const machine of [whole, copy, part]) assert.ok(await has(machine));
+
+    const kinds = [undefined, 'journal', 'transact'] as const;
+    for (const targetKind of kinds)
+      for (const sourceKind of kinds) {
+        const [target, source] = [await after(targetKind), await after(sourceKind)];
+        await target.restoreRange(lower, await dataOf(source.snapshot()), 9);
+        const isWanted = [targetKind, sourceKind].includes('transact');
+        assert.equal(await has(target), isWanted, `${targetKind} takes ${sourceKind}`);
+      }
+  });
+
+test('a replica with the code of a first version with apply begins as its leader does', async () => {
+  const machine = defineMachine({ version: 2, previous: plain, initial, commands })();
+  const place = { partitionId: 1, index: 1, term: 1, timestamp: 0, restored: false };
+  await machine.apply([{ ...place, ...stepEntry({ kind: 'transact', version: 2 }) }]);
+  const { version, _transactions } = (await machine.agenda?.()) ?? {};
+  assert.deepEqual([version, _transactions], [2, 'inUse']);
+});
