@@ -6,8 +6,9 @@
 //
 // The same triggers guard the partition keys. If a service can be split, each row has a key column,
 // which decides its partition, and each command has a key too. A command that gives a row another
-// key than its own fails. If it changes an existing row of another key, that is only noted
-// (`otherKeyChange`), and keeps the partition from being split.
+// key than its own fails, and so does one that updates, deletes or replaces a row of another key.
+// Before the step `transact`, and for an administrator, an update or delete is only noted
+// (`otherKeyChange`; see `earlier/other-keys.ts` and `operators/row-changes.ts`).
 
 import type { SQLOutputValue } from 'node:sqlite';
 import { crc32 } from 'node:zlib';
@@ -37,6 +38,8 @@ const bytesPerArgument = 64;
 const changes = { insert: '1.0', update: '2.0', delete: '3.0' } as const;
 const hash = new Hash();
 
+const sendAdvice = '; send that key a message with context.send, or keep the data under one key';
+
 /**
  * Creates the triggers on `tables`. They belong to the connection, and are not in the file.
  * @param summary the database's stored metadata, which has the sums so far
@@ -48,8 +51,10 @@ export function watch(connection: Connection, tables: readonly Table[], summary:
   const noteRow: RowListener = (number, key, formerKey, ...values) => {
     const at = number as number;
     checkRow(connection, tables[at] as Table, key, values[1]);
-    if (formerKey !== null && formerKey !== connection.scope?.sources.key)
+    if (formerKey !== null && formerKey !== connection.scope?.sources.key) {
+      checkFormerKey(connection, tables[at] as Table, formerKey);
       connection.otherKeyChange ??= otherKeyChange(tables[at] as Table);
+    }
     const byteCount = addValues(hash.reset(), values);
     connection.noteChange(1 + Math.floor(byteCount / pageBytes));
     connection.argumentBytes += byteCount + bytesPerArgument * values.length;
@@ -86,6 +91,32 @@ export function watch(connection: Connection, tables: readonly Table[], summary:
         `CREATE TEMP TRIGGER ${libraryPrefix}_${change}_${at} AFTER ${change} ON main.${quoted(table.name)}
           BEGIN ${callWith([`${at}.0`, ...values])} END`,
       );
+  }
+  connection.raw.function(`${libraryPrefix}_replaces`, (at, key) => {
+    if (key !== connection.scope?.sources.key)
+      checkFormerKey(connection, tables[at as number] as Table, key);
+    return null;
+  });
+  if (summary.header.hasTransactions) watchRowids(connection, tables);
+}
+
+/**
+ * REPLACE deletes a row without running its triggers. All unique indexes include the key, so only a
+ * statement that sets a rowid can hit the row of another key. These triggers make SQLite compute
+ * such a rowid twice, which may draw a random number, so they exist only from the step on.
+ */
+export function watchRowids({ raw }: Connection, tables: readonly Table[]): void {
+  for (const [at, table] of tables.entries()) {
+    if (table.key === undefined || table.identity[0] !== rowid || keyedTables.includes(table))
+      continue;
+    const name = `main.${quoted(table.name)}`;
+    const check = `BEGIN SELECT ${libraryPrefix}_replaces(${at}, CAST(${table.key} AS TEXT))
+      FROM ${name} WHERE ${rowid} = NEW.${rowid}; END`;
+    // Before an insert, the rowid is -1 unless the statement gives one.
+    raw.exec(`CREATE TEMP TRIGGER ${libraryPrefix}_take_${at} BEFORE INSERT ON ${name}
+      WHEN NEW.${rowid} <> -1 ${check};
+      CREATE TEMP TRIGGER ${libraryPrefix}_move_${at} BEFORE UPDATE OF rowid, oid, _rowid_ ON ${name}
+      ${check}`);
   }
 }
 
@@ -148,11 +179,23 @@ function checkRow(
   if (firstColumn === lastRowid && identity[0] === rowid)
     throw new Error(`a rowid of "${name}" must be below ${lastRowid}`);
   if (key === null || key === scope?.sources.key) return;
-  const shown = (text: unknown): string =>
-    typeof text === 'string' ? JSON.stringify(text.slice(0, 64)) : 'NULL';
+  // A command may catch the error and store its text, so earlier entries get the earlier one.
+  const advice = scope?.refusesOtherKeys ? sendAdvice : '';
   throw new TypeError(
-    `a command with the key ${shown(scope?.sources.key)} cannot give a row of "${name}" the key ${shown(key)}, which may belong to another partition`,
+    `a command with the key ${shown(scope?.sources.key)} cannot give a row of "${name}" the key ${shown(key)}, which may belong to another partition${advice}`,
   );
+}
+
+/** @param key of an existing row, and not that of the command */
+function checkFormerKey({ scope }: Connection, { name }: Table, key: unknown): void {
+  if (!scope?.refusesOtherKeys) return;
+  throw new TypeError(
+    `a command with the key ${shown(scope.sources.key)} cannot change or delete a row of "${name}" with the key ${shown(key)}, which may belong to another partition${sendAdvice}`,
+  );
+}
+
+function shown(key: unknown): string {
+  return typeof key === 'string' ? JSON.stringify(key.slice(0, 64)) : 'NULL';
 }
 
 /** The error is made here, so that its stack leads to the statement. */

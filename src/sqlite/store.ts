@@ -43,14 +43,14 @@ import { abandonTransaction, type Connection, type Scope } from './connection.ts
 import { autoVacuumPragma } from './copies.ts';
 import { databaseOf } from './database.ts';
 import { DatabaseFile } from './database-file.ts';
-import { tableHashes } from './digest.ts';
+import { tableHashes, watchRowids } from './digest.ts';
 import { inlineDisk } from './disk.ts';
+import { reportOtherKey, splitObstacleOf } from './earlier/other-keys.ts';
 import * as disk from './files.ts';
 import { isFull, isLocked } from './health.ts';
 import { Migrator } from './migrations/migrator.ts';
 import * as open from './open-database.ts';
 import { changeRows } from './operators/row-changes.ts';
-import { reportOtherKey, splitObstacleOf } from './other-keys.ts';
 import type { OwnTables } from './own-tables.ts';
 import { describedStatement } from './plans.ts';
 import { Queries } from './queries/queries.ts';
@@ -226,7 +226,8 @@ export class SqliteStore implements ServiceStore {
     own.resetCounters();
     const limit = own.summary.statementLimit;
     const bytesMax = limit?.term === sources.entry.term ? limit.bytes : undefined;
-    const scope: Scope = { role: 'command', sources, bytesMax };
+    const refusesOtherKeys = own.summary.header.hasTransactions;
+    const scope: Scope = { role: 'command', sources, bytesMax, refusesOtherKeys };
     const result = connection.atomically(() => this.#runInScope(connection, scope, run));
     if (connection.otherKeyChange !== undefined)
       reportOtherKey(database, this.#isRerun ? undefined : this.#instance, sources.entry);
@@ -359,9 +360,12 @@ export class SqliteStore implements ServiceStore {
     this.#isRerun = isRepeated;
     this.#areForeignKeysOff = false;
     own.settledIndex = this.#settledIndex;
+    const { hasTransactions } = own.summary.header;
     const outcome = outcomeOf(entry, isRepeated);
     // After an error, SQLite may have ended the transaction. A further write would then autocommit.
     connection.check();
+    if (own.summary.header.hasTransactions !== hasTransactions)
+      watchRowids(connection, open.tablesOf(this.#versions, own.summary));
     own.summary.index = index;
     if (files.isKept && outcome !== undefined) {
       // A number or boolean is immutable, so it can be encoded at the commit, which is quicker in

@@ -4,10 +4,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { command, defineMachine, query } from '../../src/index.ts';
+import { triggerLimits } from '../../src/sqlite/digest.ts';
 import { type Database, sqlite } from '../../src/sqlite/index.ts';
 import { checkMachine, testCluster } from '../../src/testing/index.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
-import { anything, sqliteReplica } from '../support/sqlite-replica.ts';
+import { anything, type SqliteReplica, sqliteReplica } from '../support/sqlite-replica.ts';
 
 const initial = sqlite({
   schema: 'CREATE TABLE accounts (id TEXT PRIMARY KEY, balance CHECK (balance >= 0))',
@@ -29,6 +30,8 @@ const queries = {
 };
 const bank = defineMachine({ initial, commands: { open, transfer }, queries });
 const message = /changed a row of "accounts" with another key/;
+const refusal =
+  /key "a" cannot change or delete a row of "accounts" with the key "b".*context\.send/;
 
 test('checkMachine finds a command that changes the row of another key (slow)', async () => {
   const opening = ['a', 'b'].map((input) => ({ name: 'open', input }) as const);
@@ -38,8 +41,97 @@ test('checkMachine finds a command that changes the row of another key (slow)', 
   await assert.rejects(check('b'), /transfer.*changed a row of "accounts" with another key/s);
 });
 
-test('such a command takes effect, is a finding, and prevents splits until a new version (slow)', async () => {
+test('such a command fails, and its partition can be split (slow)', async () => {
   await using cluster = await testCluster({ machines: { bank }, logger: () => {} });
+  const service = cluster.node().service(bank);
+  for (const id of 'ab') await service.open(id);
+  await assert.rejects(service.transfer('b'), { code: 'COMMAND_FAILED', message: refusal });
+  for (const id of 'ab') assert.deepEqual(await service.balance(id), { balance: 100 });
+  await cluster.node().splitPartition(bank);
+});
+
+const linked = defineMachine({
+  initial: sqlite({
+    schema: `CREATE TABLE accounts (id TEXT PRIMARY KEY, balance);
+      CREATE TABLE cards (id TEXT REFERENCES accounts ON DELETE CASCADE);
+      CREATE TABLE orders (id TEXT, payee TEXT);
+      CREATE TRIGGER pay AFTER INSERT ON orders
+        BEGIN UPDATE accounts SET balance = 0 WHERE id = NEW.payee; END`,
+    keys: { accounts: 'id', cards: 'id', orders: 'id' },
+  }),
+  ...anything,
+});
+const rowsOf = (db: Database): unknown =>
+  ['accounts', 'cards', 'orders'].map((table) => db.all(`SELECT rowid, * FROM ${table}`));
+
+async function withAccounts(replica: SqliteReplica): Promise<unknown> {
+  for (const id of 'ab')
+    await replica.write((db) => {
+      db.run('INSERT INTO accounts VALUES (?, 100)', id);
+      db.run('INSERT INTO cards VALUES (?)', id);
+    }, id);
+  return await replica.read(rowsOf);
+}
+
+for (const isStaged of [false, true])
+  test(`a statement that reaches another key changes nothing, even if its error is caught${isStaged ? ', with staged rows' : ''}`, async (t) => {
+    if (isStaged) t.mock.property(triggerLimits, 'argumentBytesMax', 0);
+    await using replica = sqliteReplica(linked);
+    const before = await withAccounts(replica);
+    await replica.transact();
+    await using restored = sqliteReplica(linked);
+    const snapshot = await bytesOfSnapshot(await replica.machine.snapshot());
+    await restored.machine.restore(snapshotDataOf(snapshot));
+    for (const sql of [
+      'UPDATE accounts SET balance = 0',
+      'UPDATE OR FAIL accounts SET balance = 0',
+      'UPDATE OR IGNORE accounts SET balance = 0',
+      "UPDATE OR REPLACE accounts SET id = 'a' WHERE id = 'b'",
+      "UPDATE cards SET id = 'a' WHERE id = 'b'",
+      'DELETE FROM cards',
+      'DELETE FROM accounts RETURNING id',
+      "DELETE FROM accounts WHERE id = 'b'",
+      "INSERT INTO orders VALUES ('a', 'b')",
+      "INSERT INTO accounts VALUES ('b', 0) ON CONFLICT DO UPDATE SET balance = 0",
+      "REPLACE INTO accounts VALUES ('b', 0)",
+      "REPLACE INTO cards (rowid, id) VALUES (2, 'a')",
+      "UPDATE OR REPLACE cards SET oid = 2 WHERE id = 'a'",
+    ])
+      for (const each of [replica, restored]) {
+        const thrown = await each.write((db) => {
+          try {
+            return db.run(sql);
+          } catch (error) {
+            return String(error);
+          }
+        }, 'a');
+        const expected = /^TypeError: .* key "a" .* "(accounts|cards)" .* key "b".*context\.send/;
+        assert.match(String(thrown), expected, sql);
+        assert.deepEqual(await each.read(rowsOf), before, sql);
+      }
+    await replica.write((db) => {
+      db.run("REPLACE INTO cards (rowid, id) VALUES (1, 'a')");
+      db.run("DELETE FROM accounts WHERE id = 'a'");
+    }, 'a');
+    assert.equal((await replica.machine.agenda()).splitObstacle, undefined);
+  });
+
+test('before the step, an insert fails with the text of 0.12.0, and REPLACE is not watched', async () => {
+  await using replica = sqliteReplica(linked);
+  await withAccounts(replica);
+  await assert.rejects(
+    replica.write((db) => db.run("INSERT INTO cards VALUES ('b')"), 'a'),
+    /to another partition \(/,
+  );
+  await replica.write((db) => db.run("REPLACE INTO cards (rowid, id) VALUES (2, 'a')"), 'a');
+});
+
+test('before the step, such a command takes effect, is a finding, and prevents splits until a new version (slow)', async () => {
+  await using cluster = await testCluster({
+    machines: { bank },
+    logger: () => {},
+    holdGeneration: 14,
+  });
   const service = cluster.node().service(bank);
   for (const id of 'ab') await service.open(id);
   await service.transfer('b');
@@ -59,7 +151,7 @@ test('such a command takes effect, is a finding, and prevents splits until a new
   await cluster.node().splitPartition(next);
 });
 
-test('only a change that stays counts, also after a restore or a merge (slow)', async () => {
+test('before the step, only a change that stays counts, also after a restore or a merge (slow)', async () => {
   const machine = defineMachine({ initial, ...anything });
   const cases: [(db: Database) => unknown, boolean][] = [
     [(db) => db.run("DELETE FROM accounts WHERE id = 'b'"), true],

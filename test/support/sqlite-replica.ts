@@ -41,6 +41,8 @@ export interface SqliteReplica extends AsyncDisposable {
   readonly read: (work: Work) => Promise<unknown>;
   readonly switchTo: (version: number) => Promise<unknown>;
   readonly fireTimers: () => Promise<unknown>;
+  /** Applies the step `transact`. */
+  readonly transact: () => Promise<unknown>;
   readonly digest: () => Promise<string>;
 }
 
@@ -99,6 +101,13 @@ export function sqliteReplica(
       ),
     fireTimers: () =>
       apply(next({ type: serviceStepType, data: encode(serviceStepCodec, { kind: 'fire' }) })),
+    transact: () =>
+      apply(
+        next({
+          type: serviceStepType,
+          data: encode(serviceStepCodec, { kind: 'transact', version: 1 }),
+        }),
+      ),
     digest: async () =>
       Buffer.from(await bytesOfSnapshot((await machine.stateDigest()) ?? [])).toString('hex'),
     [Symbol.asyncDispose]: async () => instanceOf(machine)?.store?.close(),

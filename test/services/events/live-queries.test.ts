@@ -269,7 +269,7 @@ test('a live query follows a state in SQLite, and its migration, in a test clust
   assert.equal(await next(), undefined);
   await service.add('x');
   assert.equal(await next(), 1);
-  await service.double('y');
+  await service.double('x');
   assert.equal(await next(), 2);
   await cluster.restart('b', { machines: { counts: second } });
   assert.equal(await next(), 20);

@@ -1,13 +1,13 @@
-// Reports a command that updates or deletes a row whose partition key is not the command's own.
-// Such a command works only until a split takes that row away. The command keeps its effect, but
-// counts as a bug, and its partition is not split as long as the partition runs this version of the
-// service.
+// Before the step `transact`: reports a command that updates or deletes a row whose partition key
+// is not the command's own. Such a command works only until a split takes that row away. The
+// command keeps its effect, but counts as a bug, and its partition is not split as long as the
+// partition runs this version of the service.
 
-import type { CommandEntry } from '../services/definition.ts';
-import type { Instance } from '../services/instance.ts';
-import { noteChangeOfAnyKey } from '../services/service/changes.ts';
-import type { OpenDatabase } from './open-database.ts';
-import type { Summary } from './own-tables.ts';
+import type { CommandEntry } from '../../services/definition.ts';
+import type { Instance } from '../../services/instance.ts';
+import { noteChangeOfAnyKey } from '../../services/service/changes.ts';
+import type { OpenDatabase } from '../open-database.ts';
+import type { Summary } from '../own-tables.ts';
 
 /** Called when a command has succeeded. @param instance undefined if the bug was reported before */
 export function reportOtherKey(
