@@ -282,7 +282,8 @@ test('entries that a migration adds to every partition stay only with their owne
   assert.deepEqual(await all(cluster, second), listed(tills, 1));
 });
 
-test('a command or query that reads an entry of another partition fails (slow)', async () => {
+test('without views too, a command or query that reads an entry of another partition fails (slow)', async () => {
+  const shop = shopOf({ stateCodec });
   await using cluster = await started(shop, 2);
   const service = cluster.node('a').service(shop);
   const [own, other] = [tillIn(cluster, 1), tillIn(cluster, 2)];

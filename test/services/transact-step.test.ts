@@ -66,13 +66,15 @@ const applied = new WeakMap<NodeCluster, Map<string, string[]>>();
 interface Start extends Partial<NodeOptions> {
   /** Runs before a step is applied. */
   readonly onStep?: (step: LeaderStep) => Promise<void> | undefined;
+  /** Runs in each dry run. During the last one, the leader holds writes back. */
+  readonly onDryRun?: () => void;
   /** Runs before `agenda` answers, as in another thread. */
   readonly onAgenda?: () => Promise<void>;
 }
 
 /** Gives a node the service within a raw machine, which notes the entries. */
 function watched(cluster: NodeCluster, nodeId: string, service: Factory, start: Start = {}) {
-  const { onStep, onAgenda, ...settings } = start;
+  const { onStep, onAgenda, onDryRun, ...settings } = start;
   const kinds: string[] = [];
   applied.set(cluster, (applied.get(cluster) ?? new Map<string, string[]>()).set(nodeId, kinds));
   const stateMachine = (): StateMachine => {
@@ -81,6 +83,10 @@ function watched(cluster: NodeCluster, nodeId: string, service: Factory, start: 
     return {
       ...machine,
       agenda: onAgenda ? () => Promise.resolve(agenda()).finally(onAgenda) : agenda,
+      async tryVersion(version, isLast, range) {
+        onDryRun?.();
+        await machine.tryVersion?.(version, isLast, range);
+      },
       async apply(entries) {
         for (const { type, data } of entries) {
           const step = type === serviceStepType ? decode(serviceStepCodec, data) : undefined;
@@ -162,7 +168,7 @@ test("a single node's very first write after its upgrade follows the step", asyn
   assert.equal(kindsOn(cluster), 'journal write transact write');
 });
 
-test('the first write does not wait until the step is committed', async () => {
+test('the first write does not wait for the step, and a step that is lost comes again', async () => {
   await using cluster = await started(counts, held);
   await write(cluster);
   await deploy(cluster, counts, free);
@@ -174,11 +180,13 @@ test('the first write does not wait until the step is committed', async () => {
   const lost = submit(cluster).catch(() => {});
   await cluster.run(2);
   assert.equal(lastIndex(), before + 2);
-  // That step is lost with its leader, and the next leader appends its own.
   await cluster.run(10 * electionMs);
-  await write(cluster, adding('k'), 'b');
   await cluster.drive(lost);
-  assert.equal(kindsOn(cluster, 'b'), 'journal write transact write');
+  cluster.network.heal();
+  await cluster.converge();
+  await cluster.makeLeader('a');
+  await write(cluster);
+  assert.equal(kindsOn(cluster), 'journal write transact write');
 });
 
 test('a timer fires only after the step', async () => {
@@ -228,6 +236,17 @@ for (const [name, previous] of Object.entries({ 'with apply': plain, 'with a cod
     assert.match(kindsOn(cluster, heir), /write switch transact write$/);
   });
 }
+
+test('a write that was queued with the switch follows the step', async () => {
+  const migrate = (state: Counts): Counts => state;
+  const next = defineMachine({ version: 2, previous: withCodec, migrate, initial, commands });
+  await using cluster = await started(withCodec, {}, 1);
+  await write(cluster);
+  const onDryRun = (): void => void submit(cluster, next.encode({ name: 'add', input: 'k' }));
+  await deploy(cluster, next, { onDryRun });
+  await cluster.run(10 * electionMs);
+  assert.match(kindsOn(cluster), /write switch transact write$/);
+});
 
 /** "c" has formed the cluster with 0.12.0, and has failed before anybody has noted its release. */
 async function withUnheardFounder(): Promise<NodeCluster> {

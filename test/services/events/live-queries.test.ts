@@ -143,8 +143,8 @@ test('without keyed, any command may change any answer, and many queries are run
   assert.ok(cluster.runs.count <= 3 * 116, `${cluster.runs.count} runs`);
 });
 
-test('a keyed command that changes another key is followed: at once if it is noticed, or else later (slow)', async () => {
-  await using cluster = await opened({ nodes: 1 });
+test('without transactions, a change of another key is followed: at once if it is noticed, or else later (slow)', async () => {
+  await using cluster = await opened({ nodes: 1, settings: { holdGeneration: 14 } });
   const { items } = follow(cluster.on('a').one.live('x'));
   for (const waitMs of [1, 1, watchTimes.distrustMs + 100]) {
     if (items.length > 0) await cluster.drive(cluster.on('a').stray('x'));
