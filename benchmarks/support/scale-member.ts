@@ -38,7 +38,7 @@ const values = defineMachine({
   commands: {
     put: command(
       { input: v.object({ key: v.string(), value: v.string() }), key: ({ key }) => key },
-      (state, put) => state.set(put.key, put.value).size,
+      (state, put) => void state.set(put.key, put.value),
     ),
   },
 });

@@ -11,11 +11,11 @@ import { sum } from './statistics.ts';
 const Put = v.object({ key: v.string(), value: v.string() });
 type Put = v.InferOutput<typeof Put>;
 
-interface Pairs {
-  readonly values: Map<string, string>;
-  /** Part of the state, so that a node that was sent a snapshot has still counted every put. */
-  readonly counts: Map<'puts', number>;
-}
+/**
+ * Each value begins with the number of its puts. That is part of the state, so that a node that was
+ * sent a snapshot has still counted every put.
+ */
+type Pairs = Map<string, string>;
 
 /** How one release defines the machine and calls it. */
 interface Way {
@@ -42,7 +42,9 @@ export function taughtMachine(partitionId: PartitionId): StateMachine {
 
 /** The puts that the machines of this process have applied. */
 export function appliedPutCount(): number {
-  return sum(Object.values(states).map(({ state }) => state?.counts.get('puts') ?? 0));
+  return sum(
+    Object.values(states).flatMap(({ state }) => Array.from(state?.values() ?? [], putCountIn)),
+  );
 }
 
 /** Gives every key a value. */
@@ -92,12 +94,17 @@ function plainWay(): Way {
 }
 
 function initial(): Pairs {
-  return { values: new Map(), counts: new Map([['puts', 0]]) };
+  return new Map();
 }
 
-function applyPut({ values, counts }: Pairs, { key, value }: Put): number {
-  counts.set('puts', (counts.get('puts') ?? 0) + 1);
-  return values.set(key, value).size;
+function applyPut(pairs: Pairs, { key, value }: Put): number {
+  const count = putCountIn(pairs.get(key) ?? '0') + 1;
+  pairs.set(key, `${count} ${value}`);
+  return count;
+}
+
+function putCountIn(value: string): number {
+  return Number.parseInt(value, 10);
 }
 
 function allKeys(): string[] {
