@@ -58,6 +58,9 @@ export class Call {
   drafts: Map<Collection, Draft> | undefined;
   /** The fields that the command has added to a `keyed` state. */
   newFields: PropertyKey[] | undefined;
+  /** The Map or Set whose method was asked for last, which spares that method a trap. */
+  calledView: object | undefined;
+  calledRaw: object | undefined;
   /** A Map or Set whose kind some code has asked for, and whose entries nobody has read since. */
   examined: object | undefined;
   /** The first rule that the call has broken. It fails with this, even if it catches the error. */

@@ -21,6 +21,7 @@ type AnySet = Set<unknown>;
 type Visit = (this: unknown, value: unknown, key: unknown, collection: unknown) => void;
 
 function rawIn<Raw extends Collection>(view: Raw): Raw {
+  if (view === call.calledView) return call.calledRaw as Raw;
   return ((view as unknown as Fields)[rawKey] ?? view) as Raw;
 }
 
@@ -90,7 +91,8 @@ const mapMethods: Fields = {
     checkWrite('set() of a Map');
     const raw = rawIn(this);
     const key = keyIn(raw, given);
-    if (hasEntry(raw, key)) replaceEntry(raw, key, value);
+    const old = entryOf(raw, key);
+    if (old !== undefined || hasEntry(raw, key)) replaceEntry(raw, key, old, value);
     else addEntry(raw, stored(given, raw, key), stored(value, raw, key));
     return this;
   },
@@ -131,21 +133,27 @@ for (const name of [
   };
 
 /** A method that a later JavaScript adds stays the native one, which throws. */
-function handlerOf(methods: Fields): ProxyHandler<Collection> {
-  const byName = new Map(Reflect.ownKeys(methods).map((name) => [name, methods[name]]));
+function handlerOf(methods: Fields, prototype: object): ProxyHandler<Collection> {
+  const names = Reflect.ownKeys(methods).filter((name) => name in prototype);
+  const byName = new Map(names.map((name) => [name, methods[name]]));
   return {
-    get(raw, name) {
+    get(raw, name, view) {
+      const method = byName.get(name);
+      if (method !== undefined) {
+        if (call.kind === 'none') return method;
+        call.calledView = view;
+        call.calledRaw = raw;
+        return method;
+      }
       if (name === rawKey) return raw;
       if (name === 'size') {
         checkWhole(raw, 'it reads the size of a Map');
         return sizeOf(raw);
       }
-      const value = (raw as unknown as Fields)[name];
-      if (typeof value === 'function') return byName.get(name) ?? value;
       if (name === Symbol.toStringTag && call.kind !== 'none') call.examined = raw;
       // `JSON.stringify` asks for this, and makes `{}` of a real Map too.
       else if (name === 'toJSON') call.examined = undefined;
-      return value;
+      return (raw as unknown as Fields)[name];
     },
     ...(writeTraps as ProxyHandler<object>),
     defineProperty: (_, name) => refuseProperty(name),
@@ -164,5 +172,5 @@ function handlerOf(methods: Fields): ProxyHandler<Collection> {
   };
 }
 
-export const mapHandler: ProxyHandler<Collection> = handlerOf(mapMethods);
-export const setHandler: ProxyHandler<Collection> = handlerOf(setMethods);
+export const mapHandler: ProxyHandler<Collection> = handlerOf(mapMethods, Map.prototype);
+export const setHandler: ProxyHandler<Collection> = handlerOf(setMethods, Set.prototype);

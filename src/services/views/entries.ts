@@ -43,15 +43,20 @@ export function addEntry(raw: Collection, key: unknown, value: unknown): void {
   }
 }
 
-/** Gives a key that is present another value. @param key raw */
-export function replaceEntry(raw: Map<unknown, unknown>, key: unknown, given: unknown): void {
+/** Gives a key that is present another value than `old`. @param key raw */
+export function replaceEntry(
+  raw: Map<unknown, unknown>,
+  key: unknown,
+  old: unknown,
+  given: unknown,
+): void {
   const draft = draftOf(raw);
   hashValue(key);
   const value = stored(given, raw, key);
   if (draft !== undefined) draft.contents = undefined;
   if (draft?.appended.has(key)) draft.appended.set(key, value);
   else {
-    if (!isRecentlyNoted(raw, key)) noteUndo(undos.set, raw, key, raw.get(key));
+    if (!isRecentlyNoted(raw, key)) noteUndo(undos.set, raw, key, old);
     raw.set(key, value);
   }
 }

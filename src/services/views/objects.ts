@@ -15,7 +15,8 @@ export function setProperty(
   target: object,
 ): boolean {
   // The write is to an object of the application that has this view as its prototype.
-  if (!types.isProxy(target)) return Reflect.set(raw, name, value, target);
+  if (target !== viewOf(raw) && !types.isProxy(target))
+    return Reflect.set(raw, name, value, target);
   checkWrite('set', name);
   const isOwn = Object.hasOwn(raw, name);
   const old = raw[name];

@@ -12,7 +12,7 @@ import { checkNewFields, queryWrites } from './rules.ts';
 import { hashSaved, restoreSaved } from './saved-values.ts';
 import { placeCopies, stripAdded, withoutViews } from './strip.ts';
 import { undoWrites } from './undo-log.ts';
-import { setHandlers, viewOf } from './views.ts';
+import { keep, setHandlers, viewOf } from './views.ts';
 
 setHandlers({ Object: objectHandler, Array: arrayHandler, Map: mapHandler, Set: setHandler });
 
@@ -33,7 +33,10 @@ export function begin(
 
 /** What the application's code gets as its state. */
 export function viewOfState({ state }: Call): object {
-  return viewOf(state);
+  const view = viewOf(state);
+  // Every call needs this view.
+  if (view !== state) keep(state, view);
+  return view;
 }
 
 /**

@@ -114,7 +114,7 @@ function briefViewOf(raw: object): object {
   return view;
 }
 
-function keep(raw: object, view: object): void {
+export function keep(raw: object, view: object): void {
   if (Kept.viewOf(raw) !== undefined || !Object.isExtensible(raw)) return;
   new Kept(raw, view);
   call.unviewedCount -= 1;
