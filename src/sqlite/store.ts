@@ -43,7 +43,7 @@ import { abandonTransaction, type Connection, type Scope } from './connection.ts
 import { autoVacuumPragma } from './copies.ts';
 import { databaseOf } from './database.ts';
 import { DatabaseFile } from './database-file.ts';
-import { tableHashes, watchRowids } from './digest.ts';
+import { tableHashes } from './digest.ts';
 import { inlineDisk } from './disk.ts';
 import { reportOtherKey, splitObstacleOf } from './earlier/other-keys.ts';
 import * as disk from './files.ts';
@@ -364,9 +364,8 @@ export class SqliteStore implements ServiceStore {
     const outcome = outcomeOf(entry, isRepeated);
     // After an error, SQLite may have ended the transaction. A further write would then autocommit.
     connection.check();
-    if (own.summary.header.hasTransactions !== hasTransactions)
-      watchRowids(connection, open.tablesOf(this.#versions, own.summary));
     own.summary.index = index;
+    if (own.summary.header.hasTransactions !== hasTransactions) open.beginWatchingRowids(database);
     if (files.isKept && outcome !== undefined) {
       // A number or boolean is immutable, so it can be encoded at the commit, which is quicker in
       // bulk.

@@ -3,7 +3,10 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { encode } from '../../src/base/codec.ts';
 import { command, defineMachine, query } from '../../src/index.ts';
+import { serviceStepCodec, serviceStepType } from '../../src/ports/service-steps.ts';
+import { resultOf } from '../../src/services/commands/outcome.ts';
 import { triggerLimits } from '../../src/sqlite/digest.ts';
 import { type Database, sqlite } from '../../src/sqlite/index.ts';
 import { checkMachine, testCluster } from '../../src/testing/index.ts';
@@ -38,7 +41,7 @@ test('checkMachine finds a command that changes the row of another key (slow)', 
   const check = (input: string): Promise<void> =>
     checkMachine(bank, { commands: [...opening, { name: 'transfer', input }] });
   await check('a');
-  await assert.rejects(check('b'), /transfer.*changed a row of "accounts" with another key/s);
+  await assert.rejects(check('b'), /transfer.*cannot change or delete a row of "accounts"/s);
 });
 
 test('such a command fails, and its partition can be split (slow)', async () => {
@@ -115,6 +118,26 @@ for (const isStaged of [false, true])
     }, 'a');
     assert.equal((await replica.machine.agenda()).splitObstacle, undefined);
   });
+
+test('a command that shares a commit with the step can undo a part while it iterates', async () => {
+  const countOrders = (db: Database): number => {
+    db.run("INSERT INTO orders VALUES ('a', NULL), ('a', NULL), ('a', NULL)");
+    let count = 0;
+    for (const _row of db.prepare('SELECT * FROM orders').iterate()) {
+      assert.throws(() => db.transaction(() => assert.fail()));
+      count += 1;
+    }
+    return count;
+  };
+  for (const isNew of [true, false]) {
+    await using replica = sqliteReplica(linked);
+    if (!isNew) await withAccounts(replica);
+    const data = encode(serviceStepCodec, { kind: 'transact', version: 1 });
+    const step = { ...replica.entry(() => {}), type: serviceStepType, data };
+    const outcomes = await replica.machine.apply([step, replica.entry(countOrders, 'a')]);
+    assert.equal(resultOf(outcomes?.[1]), 3);
+  }
+});
 
 test('before the step, an insert fails with the text of 0.12.0, and REPLACE is not watched', async () => {
   await using replica = sqliteReplica(linked);
