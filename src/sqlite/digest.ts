@@ -13,7 +13,7 @@
 import type { SQLOutputValue } from 'node:sqlite';
 import { crc32 } from 'node:zlib';
 import { Hash } from '../services/data/hash.ts';
-import { type Connection, rowsOf } from './connection.ts';
+import { type Connection, rowsOf, type Scope } from './connection.ts';
 import { keyedTables, type Summary } from './own-tables.ts';
 import { pageBytes } from './pages/b-tree-page.ts';
 import { rowid, type Table } from './schema.ts';
@@ -179,19 +179,21 @@ function checkRow(
   if (firstColumn === lastRowid && identity[0] === rowid)
     throw new Error(`a rowid of "${name}" must be below ${lastRowid}`);
   if (key === null || key === scope?.sources.key) return;
-  // A command may catch the error and store its text, so earlier entries get the earlier one.
-  const advice = scope?.refusesOtherKeys ? sendAdvice : '';
-  throw new TypeError(
-    `a command with the key ${shown(scope?.sources.key)} cannot give a row of "${name}" the key ${shown(key)}, which may belong to another partition${advice}`,
-  );
+  throw otherKeyError(scope, `give a row of "${name}" the key ${shown(key)}`);
 }
 
 /** @param key of an existing row, and not that of the command */
 function checkFormerKey({ scope }: Connection, { name }: Table, key: unknown): void {
   if (!scope?.refusesOtherKeys) return;
-  throw new TypeError(
-    `a command with the key ${shown(scope.sources.key)} cannot change or delete a row of "${name}" with the key ${shown(key)}, which may belong to another partition${sendAdvice}`,
-  );
+  throw otherKeyError(scope, `change or delete a row of "${name}" with the key ${shown(key)}`);
+}
+
+function otherKeyError(scope: Scope | undefined, action: string): TypeError {
+  const text = `a command with the key ${shown(scope?.sources.key)} cannot ${action}, which may belong to another partition`;
+  // Before the step, a command may catch the error and store its text, so that must not change.
+  if (!scope?.refusesOtherKeys) return new TypeError(text);
+  scope.otherKeyError ??= new TypeError(text + sendAdvice);
+  return scope.otherKeyError;
 }
 
 function shown(key: unknown): string {

@@ -77,7 +77,7 @@ async function withAccounts(replica: SqliteReplica): Promise<unknown> {
 }
 
 for (const isStaged of [false, true])
-  test(`a statement that reaches another key changes nothing, even if its error is caught${isStaged ? ', with staged rows' : ''}`, async (t) => {
+  test(`a command that reaches another key fails, even if it catches the error${isStaged ? ', with staged rows' : ''}`, async (t) => {
     if (isStaged) t.mock.property(triggerLimits, 'argumentBytesMax', 0);
     await using replica = sqliteReplica(linked);
     const before = await withAccounts(replica);
@@ -101,15 +101,12 @@ for (const isStaged of [false, true])
       "UPDATE OR REPLACE cards SET oid = 2 WHERE id = 'a'",
     ])
       for (const each of [replica, restored]) {
-        const thrown = await each.write((db) => {
-          try {
-            return db.run(sql);
-          } catch (error) {
-            return String(error);
-          }
+        const writing = each.write((db) => {
+          add(db, 'a', -10);
+          assert.throws(() => db.transaction(() => db.run(sql)), TypeError);
         }, 'a');
-        const expected = /^TypeError: .* key "a" .* "(accounts|cards)" .* key "b".*context\.send/;
-        assert.match(String(thrown), expected, sql);
+        const expected = /key "a" .* "(accounts|cards)" .* key "b".*context\.send/;
+        await assert.rejects(writing, { code: 'COMMAND_FAILED', message: expected }, sql);
         assert.deepEqual(await each.read(rowsOf), before, sql);
       }
     await replica.write((db) => {
@@ -147,6 +144,21 @@ test('before the step, an insert fails with the text of 0.12.0, and REPLACE is n
     /to another partition \(/,
   );
   await replica.write((db) => db.run("REPLACE INTO cards (rowid, id) VALUES (2, 'a')"), 'a');
+  await replica.write((db) => assert.throws(() => db.run("INSERT INTO cards VALUES ('b')")), 'a');
+});
+
+test('a command that turns the error at another key into its own still fails with that', async () => {
+  await using replica = sqliteReplica(linked);
+  await withAccounts(replica);
+  await replica.transact();
+  const writing = replica.write((db) => {
+    try {
+      add(db, 'b', 10);
+    } catch {
+      throw new Error('no such account');
+    }
+  }, 'a');
+  await assert.rejects(writing, { message: refusal });
 });
 
 test('before the step, such a command takes effect, is a finding, and prevents splits until a new version (slow)', async () => {
