@@ -15,6 +15,7 @@ import {
 import type { ProposalInput, StateMachine } from '../../src/ports/state-machine.ts';
 import { recipeMachine } from '../../src/recipes/index.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
+import { testCluster } from '../../src/testing/index.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { workflowMachine } from '../../src/workflows/index.ts';
@@ -133,6 +134,16 @@ test('a new partition begins with the step, which ends the way back', async () =
   await write(cluster);
   assert.equal(kindsOn(cluster), 'transact write');
   assert.equal(await wayBack(cluster), '15 transactions');
+});
+
+test('a node without a replica knows that too (slow)', async () => {
+  await using cluster = await testCluster({ nodes: 4, replicationFactor: 3, machines: { counts } });
+  await cluster.node().service(counts).add('k');
+  for (const nodeId of cluster.nodeIds) {
+    const { wayBack, features } = await cluster.node(nodeId).upgradeStatus();
+    const { state } = features.find(({ name }) => name === 'transactions') ?? {};
+    assert.deepEqual([wayBack.generation, wayBack.endedBy, state], [15, ['transactions'], 'inUse']);
+  }
 });
 
 test('only a service that gains by the step gets it', async () => {

@@ -13,13 +13,14 @@ import { replicaQueryTopic } from './routing/replica-query.ts';
 import { messagesTopic } from './services/messages/delivery-wait.ts';
 import { ticketsTopic } from './sessions/tickets.ts';
 import type { Api } from './state/context.ts';
-import { upgradeTopic } from './upgrade/report.ts';
+import { upgradeTopic, usedFeaturesTopic } from './upgrade/report.ts';
 
 export const apiTopics: readonly Topic<unknown, unknown, Api>[] = [
   ticketsTopic,
   replicaQueryTopic,
   rebuildTopic,
   upgradeTopic,
+  usedFeaturesTopic,
   storesTopic,
   ...diagnosisTopics,
   ...backupTopics,

@@ -2,13 +2,22 @@
 // caught up. A follower does not know its lag, so it proves that it has caught up by a linearizable
 // read.
 
-import { flag, list, optional, record, text, whole } from '../../../base/codec.ts';
+import {
+  extensible,
+  flag,
+  list,
+  nothing,
+  optional,
+  record,
+  text,
+  whole,
+} from '../../../base/codec.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
 import { releaseVersion } from '../../../base/release.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Topic } from '../../peers/index.ts';
-import { hasContact, otherMembers } from '../../peers/index.ts';
+import { hasContact, otherMembers, usedFeatures } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
 import { hasReplica, isDiskFull, submitRead } from '../../replica/index.ts';
 import type { ReadResult, WaitLimits } from '../../shared/index.ts';
@@ -30,6 +39,22 @@ export interface UpgradeReport {
 const replicasMax = 1_048_576;
 /** A member that is being readmitted has two replica ids. */
 const replicaIds = list(whole, 2 * memberCountMax);
+
+/** Far more than a release has. */
+const featuresMax = 256;
+
+/** The features that the node has seen in use. Only its replicas show it those of a service. */
+export const usedFeaturesTopic: Topic<void, { readonly names: readonly string[] }, Api> = {
+  name: 'used-features',
+  callLimit: 'diagnosis',
+  isReadOnly: true,
+  request: nothing,
+  response: extensible<{ readonly names: readonly string[] }>(
+    { names: list(text, featuresMax) },
+    { names: [] },
+  ),
+  answer: (api) => ({ names: usedFeatures(api.peers) }),
+};
 
 /** The request is the time for the reads, in milliseconds. */
 export const upgradeTopic: Topic<number, UpgradeReport, Api> = {
