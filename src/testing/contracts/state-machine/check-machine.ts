@@ -7,6 +7,7 @@ import { onRejection } from '../../../base/thenables.ts';
 import { badArgument } from '../../../node/shared/bad-argument.ts';
 import type { CommittedEntry, StateMachine } from '../../../ports/state-machine.ts';
 import type { LogIndex } from '../../../raft/types.ts';
+import type { Operation } from '../../../services/commands/operations.ts';
 import { parsed } from '../../../services/commands/schema.ts';
 import type { AnyDefinition } from '../../../services/definition.ts';
 import type { OwnStore } from '../../../services/instance.ts';
@@ -174,7 +175,7 @@ async function readsOf(
         const { value } = await parsed(schema, structuredClone(argument));
         all.push({
           name: `the query "${name}"`,
-          key: (isConfined && keyOf(query, value)) || undefined,
+          key: isConfined ? keyIfAny(query, value) : undefined,
           run: (state) => query(state, value, context as never),
         });
       } catch {
@@ -182,6 +183,15 @@ async function readsOf(
       }
     }
   return all;
+}
+
+/** A query for which the check has no argument may have no key, and is still tried. */
+function keyIfAny(query: Operation, input: unknown): string | undefined {
+  try {
+    return keyOf(query, input) || undefined;
+  } catch {
+    return undefined;
+  }
 }
 
 /**

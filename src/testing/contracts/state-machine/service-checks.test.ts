@@ -156,6 +156,13 @@ test('a keyed command, timer or query at another key is found, also behind a ref
   await assert.rejects(checking, { message });
 });
 
+test('a query with a key is tried even if the check gives it no argument', async () => {
+  const reset = query(byFrom, ({ accounts }: Accounts) => accounts.clear());
+  const { commands } = bank;
+  const machine = defineMachine({ initial: noAccounts, keyed: true, commands, queries: { reset } });
+  await assert.rejects(checkMachine(machine, { commands: [own] }), /"reset" may only read/);
+});
+
 test('with a stateCodec, a keyed command that changes the entry of another key is found', async () => {
   const machine = defineMachine({
     initial: noAccounts,
