@@ -7,6 +7,7 @@ import { isOfLibrary } from '../service/commands.ts';
 import { Refused } from '../service/context.ts';
 import type { Transaction } from '../service/store.ts';
 import type { Call } from '../views/call.ts';
+import { HeapRoom } from '../views/room.ts';
 import { withoutViews } from '../views/strip.ts';
 import { begin, commit, endQuery, rollBack, viewOfState } from '../views/transactions.ts';
 
@@ -16,12 +17,17 @@ export function hasViews(definition: AnyDefinition): boolean {
 }
 
 export class Guard {
+  readonly room: HeapRoom;
   /** The sum of the hashes of all writes that were committed. */
   changeSum = 0;
   /** At most this many objects of the state have no view kept. */
   #unviewedCount = Number.POSITIVE_INFINITY;
   /** Whether an object may have been frozen after its view was kept. */
   #mayBeFrozen = false;
+
+  constructor(checkHeap: (imminentBytes: number) => void = () => {}) {
+    this.room = new HeapRoom(checkHeap);
+  }
 
   /** The objects for which a scan would keep further views. */
   unviewedCountOf(objectCount: number): number {
@@ -71,6 +77,7 @@ export class Guard {
 
   #begin(kind: 'command' | 'query', name: string, state: object, key: string | undefined): Call {
     const call = begin(kind, name, state, key);
+    call.room = this.room;
     call.trustsKeptViews = !this.#mayBeFrozen;
     return call;
   }

@@ -16,6 +16,7 @@ import { pause, type Steps, stepWork } from '../data/steps.ts';
 import type { ReadTable } from '../table/builder.ts';
 import { FingerprintCounts, Fingerprints } from '../table/fingerprints.ts';
 import { firstCountMax } from '../table/row-numbers.ts';
+import { viewBytesOf } from '../views/views.ts';
 import { lookAlikeShareOf } from './look-alikes.ts';
 
 /** What a snapshot, digest or restore has found. */
@@ -35,8 +36,6 @@ export interface KeptViews {
   unviewedCountOf(objectCount: number): number;
 }
 
-/** A kept view with its field. That of a frozen object has a copy, and an entry in a WeakMap. */
-const viewBytes = { extensible: 72, locked: 320 } as const;
 /** A snapshot's heap per queued object, and per object remembered in a Map that is 2/3 full. */
 const queuedBytes = 8;
 const rememberedBytes = 42;
@@ -166,12 +165,11 @@ function sampleOf(
   const weights = new Map([[state, 1]]);
   let objectCount = 0;
   let growthBytes = 0;
-  let allViewBytes = 0;
+  let viewBytes = 0;
   const inspected: object[] = [];
   for (const [object, weight] of weights) {
     objectCount += weight;
-    allViewBytes +=
-      weight * (Object.isExtensible(object) ? viewBytes.extensible : viewBytes.locked);
+    viewBytes += weight * viewBytesOf(object);
     if (inspected.length === sampledObjectsMax) continue;
     inspected.push(object);
     const { values, count } = valuesOf(object);
@@ -187,7 +185,7 @@ function sampleOf(
         weights.set(value, valueWeight);
     }
   }
-  return { objectCount, growthBytes, viewBytes: allViewBytes, inspected };
+  return { objectCount, growthBytes, viewBytes, inspected };
 }
 
 /** Some values of an object, and how many it has. */

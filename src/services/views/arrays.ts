@@ -6,12 +6,15 @@ import type { Fields } from './call.ts';
 import { PairIterator, ViewIterator } from './iterators.ts';
 import { checkRemovable, setProperty, writeTraps } from './objects.ts';
 import { checkWrite } from './rules.ts';
-import { noteUndo, undos } from './undo-log.ts';
+import { needsNote, noteUndo, saveWhole, undos } from './undo-log.ts';
 import { rawKey, rawOf, stored, viewOf } from './views.ts';
 import { hashValue } from './write-hash.ts';
 
 type AnyFunction = (this: unknown, ...given: unknown[]) => unknown;
 type Method = (raw: unknown[], given: unknown[], view: unknown[], native: AnyFunction) => unknown;
+
+/** The most items that an undo passes to `splice` as arguments. */
+const splicedCountMax = 4_096;
 
 const methods = new Map<PropertyKey, AnyFunction>();
 
@@ -71,7 +74,7 @@ replace(['reduce', 'reduceRight'], (raw, given, view, native) => {
 
 replace(['push'], (raw, items) => {
   checkWrite('push()');
-  noteUndo(undos.assign, raw, 'length', raw.length);
+  if (needsNote(raw)) noteUndo(undos.assign, raw, 'length', raw.length);
   for (const item of items) raw.push(stored(item, raw, raw.length));
   return raw.length;
 });
@@ -84,7 +87,7 @@ replace(['shift'], (raw) => {
   // Only `shift` itself can drop the first item without moving the others.
   if (!(0 in raw)) return void splice(raw, 0, 1, []);
   checkRemovable(raw);
-  noteUndo(undos.unshift, raw, 0, raw[0]);
+  if (needsNote(raw)) noteUndo(undos.unshift, raw, 0, raw[0]);
   hashValue('shift');
   return viewOf(raw.shift());
 });
@@ -127,7 +130,9 @@ function splice(raw: unknown[], start: number, count: number, items: unknown[]):
   if (removed.length > items.length) checkRemovable(raw);
   if (removed.length < items.length && !Object.isExtensible(raw))
     throw new TypeError('cannot add an item to an array that is not extensible');
-  noteUndo(undos.splice, raw, [start, items.length], removed, removed.length);
+  if (removed.length > splicedCountMax || !Object.isExtensible(raw)) saveWhole(raw);
+  else if (needsNote(raw, 3 + removed.length))
+    noteUndo(undos.splice, raw, [start, items.length], removed);
   hashValue(start);
   hashValue(removed.length);
   const added = items.map((item, at) => stored(item, raw, start + at));
@@ -137,28 +142,33 @@ function splice(raw: unknown[], start: number, count: number, items: unknown[]):
 function noteOrder(raw: unknown[], method: string): void {
   // A hole would be filled, and its item could not be put back.
   if (!Object.isExtensible(raw) && Object.keys(raw).length < raw.length) checkRemovable(raw);
-  noteUndo(undos.splice, raw, [0, raw.length], raw.slice(), raw.length);
+  saveWhole(raw);
   hashValue(method);
 }
 
 function setItem(raw: unknown[], name: PropertyKey, value: unknown, target: object): boolean {
-  const { length } = raw;
-  if (name !== 'length' || rawOf(target) !== raw) {
-    // Undoing a write beyond the end deletes the item, which leaves the length as it is.
-    if (!(name in raw) && rawOf(target) === raw) {
-      checkWrite('set', name);
-      noteUndo(undos.assign, raw, 'length', length);
-    }
+  const at = typeof name === 'string' ? Number(name) >>> 0 : 0;
+  const isItem = name === String(at) && at < 2 ** 32 - 1;
+  if ((!isItem && name !== 'length') || (target !== viewOf(raw) && rawOf(target) !== raw))
     return setProperty(raw as unknown as Fields, name, value, target);
-  }
   checkWrite('set', name);
-  const newLength = Number(value);
-  if (Number.isInteger(newLength) && newLength >= 0 && newLength < length)
-    splice(raw, newLength, length, []);
+  if (!isItem) return setLength(raw, Number(value));
+  if (needsNote(raw)) {
+    if (at >= raw.length) noteUndo(undos.assign, raw, 'length', raw.length);
+    else noteUndo(at in raw ? undos.assign : undos.remove, raw, at, raw[at]);
+  }
+  hashValue(at);
+  raw[at] = stored(value, raw, at);
+  return true;
+}
+
+function setLength(raw: unknown[], length: number): true {
+  if (Number.isInteger(length) && length >= 0 && length < raw.length)
+    splice(raw, length, raw.length, []);
   else {
-    noteUndo(undos.assign, raw, 'length', length);
-    hashValue(newLength);
-    raw.length = newLength;
+    if (needsNote(raw)) noteUndo(undos.assign, raw, 'length', raw.length);
+    hashValue(length);
+    raw.length = length;
   }
   return true;
 }

@@ -22,10 +22,19 @@ export interface Draft {
   readonly appended: Map<unknown, unknown>;
   /** How many hidden keys the command's loops have passed. */
   skippedCount: number;
-  /** Whether an undo restores the whole collection, so that deletions need not wait any more. */
-  isSaved: boolean;
   /** The collection as the command sees it, if that was asked for since its last change. */
   contents: Collection | undefined;
+}
+
+/** The heap that a replica has for views and notes (`room.ts`). */
+export interface Room {
+  /** False while the views of a scan would not fit for good. */
+  readonly keepsViews: boolean;
+  /**
+   * Called before a scan makes a view, or a command a note.
+   * @param isLasting whether that outlives the call @throws MEMORY_FULL, APPLY_FAILED
+   */
+  take(call: Call, isLasting: boolean): void;
 }
 
 let lastNumber = 0;
@@ -42,10 +51,15 @@ export class Call {
   readonly outer: Call | undefined;
   /** The views that end with the call. Each takes two cells: the real object, and its view. */
   readonly brief: object[];
+  /** The further views of a scan that keeps none. */
+  passing: Map<object, object> | undefined;
+  room: Room | undefined;
+  /** The views and notes for which the call has asked its `room`. */
+  heldCount = 0;
   /** Four cells for each write: its `Undo`, and the three arguments. */
   readonly undos: unknown[] = [];
-  /** The cells of `undos`, and the values of the copies in it. */
-  undoCellCount = 0;
+  /** The writes to each array or Map, once `undos` is long. Infinite if an undo has a copy of it. */
+  writeCounts: Map<object, number> | undefined;
   /** The objects that the command has made and stored. They are new, so they need no views. */
   readonly added: object[] = [];
   /** For each of `added`, two cells: the object of the state that it went into, and its key. */
@@ -55,6 +69,8 @@ export class Call {
   /** Two cells for each Date or byte array that was read: itself, and what it held. */
   readonly saved: unknown[] = [];
   savedByteCount = 0;
+  /** Those of them that are not extensible. */
+  savedLocked: Set<object> | undefined;
   drafts: Map<Collection, Draft> | undefined;
   /** The fields that the command has added to a `keyed` state. */
   newFields: PropertyKey[] | undefined;
@@ -90,6 +106,7 @@ export class Call {
     this.outer = outer;
     // An object must have one view for as long as the outer call lasts.
     this.brief = outer?.outer === undefined ? [] : outer.brief;
+    this.passing = outer?.passing;
   }
 
   /** Whether the call may use only its own key in this object. */

@@ -6,7 +6,7 @@
 
 import { type Collection, call, type Draft } from './call.ts';
 import { NativeIterator } from './iterators.ts';
-import { isRecentlyNoted, noteUndo, put, undos } from './undo-log.ts';
+import { isSavedWhole, needsNote, noteUndo, put, saveWhole, undos } from './undo-log.ts';
 import { stored, viewOf } from './views.ts';
 import { hashValue } from './write-hash.ts';
 
@@ -35,7 +35,7 @@ export function entryOf(raw: Map<unknown, unknown>, key: unknown): unknown {
 export function addEntry(raw: Collection, key: unknown, value: unknown): void {
   const draft = draftOf(raw);
   if (draft === undefined) {
-    noteUndo(undos.delete, raw, key, 0);
+    if (needsNote(raw)) noteUndo(undos.delete, raw, key, 0);
     put(raw, key, value);
   } else {
     draft.appended.set(key, value);
@@ -56,7 +56,7 @@ export function replaceEntry(
   if (draft !== undefined) draft.contents = undefined;
   if (draft?.appended.has(key)) draft.appended.set(key, value);
   else {
-    if (!isRecentlyNoted(raw, key)) noteUndo(undos.set, raw, key, old);
+    if (needsNote(raw)) noteUndo(undos.set, raw, key, old);
     raw.set(key, value);
   }
 }
@@ -67,14 +67,14 @@ export function deleteEntry(raw: Collection, key: unknown): void {
   hashValue('delete');
   hashValue(key);
   if (draft.appended.delete(key)) return;
-  if (draft.isSaved) raw.delete(key);
+  if (isSavedWhole(raw)) raw.delete(key);
   else draft.hidden.add(key);
 }
 
 export function clearEntries(raw: Collection): void {
   const draft = changedDraftOf(raw);
   hashValue('clear');
-  saveWhole(raw, draft);
+  deleteHidden(raw, draft);
   raw.clear();
   draft.appended.clear();
 }
@@ -87,7 +87,6 @@ function changedDraftOf(raw: Collection): Draft {
       hidden: new Set(),
       appended: new Map(),
       skippedCount: 0,
-      isSaved: false,
       contents: undefined,
     };
     call.drafts.set(raw, draft);
@@ -97,11 +96,8 @@ function changedDraftOf(raw: Collection): Draft {
 }
 
 /** Lets the undo restore the whole collection, and makes the deletions that were waiting. */
-function saveWhole(raw: Collection, draft: Draft): void {
-  if (draft.isSaved) return;
-  // The copy is no larger than the state, so it does not count as writes.
-  noteUndo(undos.refill, raw, [...raw.keys()], [...raw.values()]);
-  draft.isSaved = true;
+function deleteHidden(raw: Collection, draft: Draft): void {
+  saveWhole(raw);
   for (const key of draft.hidden) raw.delete(key);
   draft.hidden.clear();
 }
@@ -155,7 +151,7 @@ export class DraftIterator extends NativeIterator {
         this.#values = draft.appended.values();
       } else if (draft?.hidden.has(key)) {
         // A loop that takes the first entry again and again would otherwise be quadratic.
-        if (++draft.skippedCount > this.#raw.size) saveWhole(this.#raw, draft);
+        if (++draft.skippedCount > this.#raw.size) deleteHidden(this.#raw, draft);
       } else return { done: false, value: this.#viewsOf(key, value) };
     }
   }

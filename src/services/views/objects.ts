@@ -1,4 +1,4 @@
-// The view of a plain object. That of an array writes its properties in the same way.
+// The view of a plain object. That of an array writes its named properties in the same way.
 
 import { types } from 'node:util';
 import { call, type Fields } from './call.ts';
@@ -23,8 +23,7 @@ export function setProperty(
   if (raw === call.state && !(isOwn && old === rawOf(value))) checkField(raw, name);
   if (!isOwn && name === '__proto__') noteUndo(undos.prototype, raw, 0, Object.getPrototypeOf(raw));
   if (!isOwn) noteUndo(undos.remove, raw, name, 0);
-  else if (!isRecentlyNoted(raw, name) || Array.isArray(raw))
-    noteUndo(undos.assign, raw, name, old);
+  else if (!isRecentlyNoted(raw, name)) noteUndo(undos.assign, raw, name, old);
   hashValue(name);
   raw[name] = stored(value, raw, name);
   return true;

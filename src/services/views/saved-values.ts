@@ -21,9 +21,12 @@ class Read extends Lender {
       object.#callNumber = call.number;
       return isFirst;
     }
-    if (!Object.isExtensible(object)) return !call.saved.includes(object);
-    new Read(object);
-    return true;
+    if (Object.isExtensible(object)) {
+      new Read(object);
+      return true;
+    }
+    call.savedLocked ??= new Set();
+    return call.savedLocked.size < call.savedLocked.add(object).size;
   }
 }
 

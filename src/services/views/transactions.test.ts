@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import { isDeepStrictEqual } from 'node:util';
 import { must } from '../../base/assert.ts';
 import { encode } from '../../base/codec.ts';
+import { UntypedKommanderError } from '../../base/errors.ts';
 import { type LeaderStep, serviceStepCodec, serviceStepType } from '../../ports/service-steps.ts';
 import type { ProposalInput } from '../../ports/state-machine.ts';
 import { timestampAt } from '../../time/timestamp.ts';
@@ -14,6 +15,7 @@ import { resultOf } from '../commands/outcome.ts';
 import { tryWithTimeout } from '../commands/time-limit.ts';
 import { defineMachine, instanceOf } from '../machine.ts';
 import type { ServiceStore } from '../service/store.ts';
+import { roomLimits } from './room.ts';
 import { savedLimits } from './saved-values.ts';
 import { undoLimits } from './undo-log.ts';
 
@@ -366,21 +368,108 @@ test('an object that the program has kept gets no view when it is stored again',
   );
 });
 
-test('a command fails at the limit of its writes, but repeated ones do not count', (t) => {
-  t.mock.property(undoLimits, 'writesMax', 100);
-  const replica = replicaOf(() => ({ list: [] as number[], total: 0, sums: new Map([[0, 0]]) }));
-  const pushing = (count: number) => (state: typeof replica.state) => {
-    for (let at = 0; at < count; at++) state.list.push(at);
+test('a command fails at the limit of its notes', (t) => {
+  t.mock.property(undoLimits, 'notesMax', 100);
+  const replica = replicaOf(() => Array.from({ length: 101 }, () => ({ count: 0 })));
+  const counting = (length: number) => (list: typeof replica.state) => {
+    for (const record of list.slice(0, length)) record.count += 1;
   };
-  assert.throws(() => replica.run(caught(pushing(101))), /more than 100 changes.*divide its work/);
-  replica.run(pushing(100));
-  const adding: Script<typeof replica.state> = (state, { refuse }) => {
-    for (let at = 0; at < 1_000; at++) state.sums.set(0, ++state.total);
-    refuse('NO');
+  assert.throws(() => replica.run(caught(counting(101))), /more than 100 changes.*divide its work/);
+  replica.run(counting(100));
+  assert.equal(replica.state.map(({ count }) => count).join(''), `${'1'.repeat(100)}0`);
+});
+
+test('a long loop over one total, array or Map makes few notes, and is undone', (t) => {
+  t.mock.property(undoLimits, 'notesMax', 3_000);
+  const numbers = () => Array.from({ length: 5_000 }, (_, at) => at);
+  const initial = () => ({
+    total: 0,
+    list: numbers(),
+    short: [0],
+    map: new Map(numbers().entries()),
+  });
+  type State = ReturnType<typeof initial>;
+  const replica = replicaOf(initial);
+  const rounds: readonly ((state: State, at: number) => unknown)[] = [
+    (state) => ++state.total,
+    ({ short }) => short.push(1) && short.shift(),
+    ({ list }) => list.pop(),
+    ({ list }, at) => list.splice(at, 1, -1, -2),
+    ({ list }, at) => Reflect.set(list, 2 * at, -1),
+    ({ list }, at) => (at % 1_000 === 0 ? list.reverse() : list.unshift(at)),
+    ({ map }, at) => map.set(2 * at, -1),
+    ({ map }, at) => (at % 7 === 6 ? map.delete(at - 3) : map.set(at, -1)),
+  ];
+  for (const round of rounds) {
+    const looping = (state: State): void => {
+      for (let at = 0; at < 5_000; at++) round(state, at);
+    };
+    const expected = initial();
+    looping(expected);
+    const refusing: Script<State> = (state, { refuse }) => {
+      looping(state);
+      refuse(isDeepStrictEqual(structuredClone(state), expected) ? 'RIGHT' : 'WRONG');
+    };
+    assert.throws(() => replica.run(refusing), /refused: RIGHT/);
+    assert.deepEqual([replica.state, [...replica.state.map.keys()]], [initial(), numbers()]);
+  }
+});
+
+/** A replica of many records, whose heap has `freeBytes` whatever is allocated. */
+function crampedReplica(count: number, make: (id: number) => { id: number }) {
+  const replica = replicaOf(() => [] as { id: number }[]);
+  for (let id = 0; id < count; id++) replica.state.push(make(id));
+  replica.store.methods.memoryUse?.();
+  const heap = { freeBytes: 0 };
+  replica.instance.checkHeap = (bytes) => {
+    if (bytes >= heap.freeBytes) throw new UntypedKommanderError('', { code: 'MEMORY_FULL' });
   };
-  assert.throws(() => replica.run(adding), { code: 'COMMAND_REFUSED' });
-  const { list, total, sums } = replica.state;
-  assert.deepEqual([list.length, total, sums.get(0)], [100, 0, 0]);
+  return { ...replica, heap };
+}
+
+test('a scan keeps no views that do not fit, and a query fails before the heap does', () => {
+  const count = 4 * roomLimits.checkedEvery;
+  const { ask, heap } = crampedReplica(count, (id) => ({ id }));
+  const seen: unknown[] = [];
+  const scan = (list: { id: number }[]) => {
+    const all = [...list];
+    seen.push(all.at(-1));
+    return all.every((record, at) => record === list[at]);
+  };
+  assert.throws(() => ask(caught(scan)), { code: 'MEMORY_FULL', message: /ask reads.*unguarded/ });
+  assert.equal(
+    ask((list) => list.slice(-100).length),
+    100,
+  );
+  heap.freeBytes = 60 * count;
+  assert.deepEqual([ask(scan), ask(scan), seen[0] === seen[1]], [true, true, false]);
+  heap.freeBytes = 1_000 * count;
+  assert.deepEqual([ask(scan), ask(scan), seen[2] === seen[3]], [true, true, true]);
+});
+
+test('the views of frozen objects, which always last, do not add up in a full heap', () => {
+  const frozen = (id: number) => Object.freeze({ id, date: Object.freeze(new Date(0)) });
+  const { ask } = crampedReplica(4 * roomLimits.checkedEvery, frozen);
+  const reached = Array.from({ length: 2 }, () => {
+    let lastId = 0;
+    assert.throws(() => ask((list) => list.find(({ id }) => !(++lastId > id))), /ask reads/);
+    return lastId;
+  });
+  assert.equal(reached[1], reached[0]);
+});
+
+test('a command that the heap has no room to undo stops its replica', () => {
+  const { run, state } = crampedReplica(roomLimits.commandCountMin, (id) => ({ id }));
+  const clearing = (count: number) => (list: { id: number }[]) => {
+    for (let at = 1; at < count; at++) Object.assign(list[at] ?? {}, { id: 0 });
+  };
+  assert.throws(() => run(caught(clearing(state.length))), {
+    code: 'APPLY_FAILED',
+    message: /heap/,
+  });
+  assert.equal(state[1]?.id, 1);
+  run(clearing(2 * roomLimits.checkedEvery));
+  assert.equal(state[1]?.id, 0);
 });
 
 test('byte arrays are undone up to the limits of an array and of a call', () => {

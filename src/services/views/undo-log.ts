@@ -3,9 +3,11 @@
 import { type Call, type Collection, call, type Fields, type Undo } from './call.ts';
 import { violated } from './rules.ts';
 
-/** Each takes 32 bytes until its command ends. A copy of a list counts as a write for 4 items. */
-export const undoLimits: { writesMax: number } = { writesMax: 10_000_000 };
+/** A note takes 32 bytes until its command ends. */
+export const undoLimits: { notesMax: number } = { notesMax: 10_000_000 };
 
+/** From this many notes on, those of each array and Map are counted. */
+const countedFrom = 1_024;
 const cellsPerWrite = 4;
 /** The latest writes that are searched for the same place, once a command has made this many. */
 const recentCount = 8;
@@ -26,16 +28,18 @@ export const undos = {
   remove: (raw: Fields, name: PropertyKey): unknown => Reflect.deleteProperty(raw, name),
   prototype: (raw: Fields, _: unknown, old: object): unknown => Reflect.setPrototypeOf(raw, old),
   unshift: (raw: unknown[], _: unknown, old: unknown): unknown => raw.unshift(old),
-  /** `old` may have holes, and more items than a call of `splice` can take. */
+  /** `old` is short, or the array would have been saved as a whole. */
   splice(raw: unknown[], [start, addedCount]: readonly [number, number], old: unknown[]): void {
-    const { length } = raw;
-    const growth = old.length - addedCount;
-    if (growth > 0) raw.length += growth;
-    if (growth !== 0) raw.copyWithin(start + old.length, start + addedCount, length);
-    if (growth < 0) raw.length += growth;
+    raw.splice(start, addedCount, ...old);
     for (let at = 0; at < old.length; at++)
-      if (at in old) raw[start + at] = old[at];
-      else Reflect.deleteProperty(raw, start + at);
+      if (!(at in old)) Reflect.deleteProperty(raw, start + at);
+  },
+  /** It also serves a sealed array, whose length has then stayed. */
+  items(raw: unknown[], _: unknown, old: unknown[]): void {
+    Reflect.set(raw, 'length', old.length);
+    for (let at = 0; at < old.length; at++)
+      if (at in old) raw[at] = old[at];
+      else Reflect.deleteProperty(raw, at);
   },
   set: (raw: Map<unknown, unknown>, key: unknown, old: unknown): unknown => raw.set(key, old),
   delete: (raw: Collection, key: unknown): unknown => raw.delete(key),
@@ -51,37 +55,63 @@ export function put(raw: Collection, key: unknown, value: unknown): void {
   else raw.set(key, value);
 }
 
-/**
- * Called before the write. @param copiedCount the values that `place` and `old` hold
- * @throws RangeError
- */
-export function noteUndo(
-  undo: Undo,
-  raw: object,
-  place: unknown,
-  old: unknown,
-  copiedCount = 0,
-): void {
-  call.undoCellCount += cellsPerWrite + copiedCount;
-  if (call.undoCellCount > cellsPerWrite * undoLimits.writesMax)
+/** Called before the write. @throws RangeError, and as `Room.take` */
+export function noteUndo(undo: Undo, raw: object, place: unknown, old: unknown): void {
+  const { undos: cells } = call;
+  if (cells.length >= cellsPerWrite * undoLimits.notesMax)
     throw violated(
       new RangeError(
-        `${call.name} makes more than ${undoLimits.writesMax} changes, which is the most that can be undone; divide its work`,
+        `${call.name} makes more than ${undoLimits.notesMax} changes, which is the most that can be undone; divide its work`,
       ),
     );
-  call.undos.push(undo, raw, place, old);
+  if (cells.length > cellsPerWrite * countedFrom) call.room?.take(call, false);
+  cells.push(undo, raw, place, old);
+}
+
+/** Whether an undo restores all items or entries of `raw`, so that their writes need no notes. */
+export function isSavedWhole(raw: object): boolean {
+  return call.writeCounts?.get(raw) === Number.POSITIVE_INFINITY;
+}
+
+/** Makes an undo restore all items or entries of `raw` as they are now. */
+export function saveWhole(raw: unknown[] | Collection): void {
+  if (isSavedWhole(raw)) return;
+  if (Array.isArray(raw)) noteUndo(undos.items, raw, 0, raw.slice());
+  else noteUndo(undos.refill, raw, [...raw.keys()], [...raw.values()]);
+  call.writeCounts ??= new Map();
+  call.writeCounts.set(raw, Number.POSITIVE_INFINITY);
 }
 
 /**
- * Whether an undo will restore this property or entry anyway. So a loop that adds to a few totals
- * keeps the log short. It does not hold for the items of an array, which move.
+ * Called before items or entries are written. Once their notes would take more memory than a copy
+ * of all, it makes that copy instead. So no loop over one array or Map can fill the heap.
+ *
+ * @returns whether the write needs a note
  */
-export function isRecentlyNoted(raw: object, place: unknown): boolean {
+export function needsNote(raw: unknown[] | Collection, count = 1): boolean {
+  if (call.writeCounts === undefined && call.undos.length < cellsPerWrite * countedFrom)
+    return true;
+  const size = Array.isArray(raw) ? raw.length : raw.size;
+  // A table of the many short lists of a scan would take more than their notes.
+  if (size < recentCount && !isRecentlyNoted(raw)) return !isSavedWhole(raw);
+  call.writeCounts ??= new Map();
+  const total = (call.writeCounts.get(raw) ?? 0) + count;
+  if (total === Number.POSITIVE_INFINITY) return false;
+  if (total > recentCount + size / 8) saveWhole(raw);
+  else call.writeCounts.set(raw, total);
+  return !isSavedWhole(raw);
+}
+
+/**
+ * Whether one of the last notes is for this object, and for the property `name` if that is given.
+ * An undo then restores the property anyway, so a loop that adds to a few totals makes few notes.
+ */
+export function isRecentlyNoted(raw: object, name?: PropertyKey): boolean {
   const { undos: cells } = call;
   const first = cells.length - cellsPerWrite * recentCount;
   if (first < 0) return false;
   for (let at = first; at < cells.length; at += cellsPerWrite)
-    if (cells[at + 1] === raw && cells[at + 2] === place) return true;
+    if (cells[at + 1] === raw && (name === undefined || cells[at + 2] === name)) return true;
   return false;
 }
 

@@ -8,8 +8,10 @@
 import { types } from 'node:util';
 import { builtInOf } from '../../base/json-flaws.ts';
 import { isObject } from '../../base/plain-object.ts';
+import { wideKeyCounts } from '../data/rows.ts';
 import { call, type Fields } from './call.ts';
 import { Lender } from './lent-fields.ts';
+import { viewBytes } from './room.ts';
 import { saveBytes, saveDate } from './saved-values.ts';
 import { hashValue } from './write-hash.ts';
 
@@ -23,6 +25,9 @@ export const rawKey: unique symbol = Symbol('raw');
 const briefCountMax = 16;
 /** Up to this many objects that a command has added, a search is quicker than a Set. */
 const searchedCountMax = 16;
+
+/** Up to this many values, looking at a frozen object is as quick as remembering it. */
+const flatCountMax = 32;
 
 let handlers: Handlers;
 
@@ -101,23 +106,57 @@ function isAdded(object: object): boolean {
 
 function briefViewOf(raw: object): object {
   const { brief } = call;
-  const isScan = brief.length > 2 * briefCountMax;
-  if (!isScan)
-    for (let at = 0; at < brief.length; at += 2)
-      if (brief[at] === raw) return brief[at + 1] as object;
+  if (brief.length > 2 * briefCountMax || call.kind === 'none') return scanViewOf(raw);
+  for (let at = 0; at < brief.length; at += 2)
+    if (brief[at] === raw) return brief[at + 1] as object;
   const kind = kindOf(raw);
   if (kind === undefined) return saved(raw);
   const view = new Proxy(raw as never, handlers[kind]);
-  if (isScan || call.kind === 'none') keep(raw, view);
-  else if (brief.push(raw, view) > 2 * briefCountMax)
-    for (let at = 0; at < brief.length; at += 2) keep(brief[at] as object, brief[at + 1] as object);
+  if (brief.push(raw, view) > 2 * briefCountMax)
+    for (let at = 0; at < brief.length; at += 2) hold(brief[at] as object, brief[at + 1] as object);
   return view;
+}
+
+function scanViewOf(raw: object): object {
+  const passing = call.passing?.get(raw);
+  if (passing !== undefined) return passing;
+  const kind = kindOf(raw);
+  if (kind === undefined) return saved(raw);
+  call.room?.take(call, call.room.keepsViews);
+  const view = new Proxy(raw as never, handlers[kind]);
+  hold(raw, view);
+  return view;
+}
+
+function hold(raw: object, view: object): void {
+  if (call.room?.keepsViews !== false || call.outer?.kind !== 'none') keep(raw, view);
+  else {
+    call.passing ??= new Map();
+    call.passing.set(raw, view);
+  }
 }
 
 export function keep(raw: object, view: object): void {
   if (Kept.viewOf(raw) !== undefined || !Object.isExtensible(raw)) return;
   new Kept(raw, view);
   call.unviewedCount -= 1;
+}
+
+/** The heap that the view of an object takes once it is kept. */
+export function viewBytesOf(raw: object): number {
+  if (Object.isExtensible(raw)) return viewBytes;
+  // It has an entry in a WeakMap, and if it is frozen also a copy and a handler.
+  return isFlatAndFrozen(raw) ? 0 : 4 * viewBytes;
+}
+
+/** Such an object needs no view. A wide one is not recognized, because that would take long. */
+function isFlatAndFrozen(raw: object): boolean {
+  if (Array.isArray(raw) ? raw.length === 0 || raw.length > flatCountMax : wideKeyCounts.has(raw))
+    return false;
+  const kind = kindOf(raw);
+  if ((kind !== 'Object' && kind !== 'Array') || !Object.isFrozen(raw)) return false;
+  const values = Object.values(raw);
+  return values.length > 0 && values.length <= flatCountMax && !values.some(isObject);
 }
 
 /** Undefined for a Date, for bytes, and for what is not data. */
@@ -172,6 +211,8 @@ function lockedViewOf(raw: object): LockedView | undefined {
   // The entries of a frozen Map or Set can still change.
   const isFrozen = (kind === 'Object' || kind === 'Array') && Object.isFrozen(raw);
   if (known !== undefined && !isFrozen) return known;
+  if (isFlatAndFrozen(raw)) return undefined;
+  call.room?.take(call, true);
   const locked = isFrozen
     ? frozenViewOf(raw)
     : { view: new Proxy(raw as never, handlers[kind]), isFrozen };
