@@ -117,12 +117,21 @@ replace(['reverse'], (raw, _, view) => {
   raw.reverse();
   return view;
 });
-// These two are replaced only so that the error of a query names them.
-for (const name of ['fill', 'copyWithin'] as const)
-  replace([name], (_, given, view, native) => {
-    checkWrite(`${name}()`);
+replace(['fill'], (raw, given, view, native) => {
+  checkWrite('fill()');
+  // An object would have to be stored item by item.
+  if (given.length > 1 || isObject(given[0]) || !Object.isExtensible(raw))
     return native.apply(view, given);
-  });
+  noteOrder(raw, 'fill');
+  hashValue(given[0]);
+  raw.fill(given[0]);
+  return view;
+});
+// It is replaced only so that the error of a query names it.
+replace(['copyWithin'], (_, given, view, native) => {
+  checkWrite('copyWithin()');
+  return native.apply(view, given);
+});
 
 /** @returns the raw items that it has removed */
 function splice(raw: unknown[], start: number, count: number, items: unknown[]): unknown[] {

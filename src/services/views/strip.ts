@@ -18,9 +18,13 @@ const forgottenCountMax = 16;
 /** Walks new objects. It may meet a small one several times, which costs less than a table. */
 class Walk {
   readonly objects: object[] = [];
-  readonly #isHashed: boolean;
   readonly #copies: Copies | undefined;
+  #isHashed: boolean;
   #cellCount = 0;
+  #visitCount = 0;
+  #seen: Set<object> | undefined;
+  /** The objects that could not give up their views. */
+  #holders: object[] | undefined;
 
   constructor(isHashed: boolean, copies?: Copies) {
     this.#isHashed = isHashed;
@@ -29,33 +33,43 @@ class Walk {
 
   readonly replace: Replace = (cell) => {
     this.#cellCount += 1;
-    if (this.#isHashed) hashValue(cell);
-    if (!isObject(cell)) return cell;
-    const raw = this.#copies?.get(cell) ?? rawOf(cell);
-    if (raw === cell) this.objects.push(cell);
+    const raw = isObject(cell) ? (this.#copies?.get(cell) ?? rawOf(cell)) : cell;
+    if (this.#isHashed) hashValue(raw);
+    if (raw === cell && isObject(cell)) this.objects.push(cell);
     return raw;
   };
 
-  /** Walks what `replace` has been given. The caller must put the copies in place. */
+  /** Walks from `objects`. The caller must put the copies in place. */
   finish(): Copies | undefined {
     const { objects } = this;
-    const holders: object[] = [];
-    let seen: Set<object> | undefined;
+    let locked: object[] | undefined;
     for (let at = 0; at < objects.length; at++) {
       const object = objects[at] as object;
-      if (seen?.has(object)) continue;
-      const { length } = objects;
-      this.#cellCount = 0;
-      if (this.#isHashed && Object.getPrototypeOf(object) !== Object.prototype) hashInner(object);
-      if (!replaceCells(object, this.replace)) holders.push(object);
-      const isSmallLeaf = objects.length === length && this.#cellCount <= 2 * forgottenCountMax;
-      if (isSmallLeaf || objects.length <= forgottenCountMax) continue;
-      seen ??= new Set();
-      seen.add(object);
+      if (!this.#isHashed || Object.isExtensible(object)) this.#visit(object);
+      else if (locked === undefined) locked = [object];
+      else locked.push(object);
+      // `hashValue` has covered the locked objects, so they come last, and without the hash.
+      if (at < objects.length - 1 || locked === undefined || !this.#isHashed) continue;
+      this.#isHashed = false;
+      for (const each of locked) objects.push(each);
     }
-    return holders.length === 0
-      ? undefined
-      : replaceFrozen([...new Set(objects)], holders, this.#copies);
+    return this.#holders && replaceFrozen([...new Set(objects)], this.#holders, this.#copies);
+  }
+
+  #visit(object: object): void {
+    if (this.#seen?.has(object)) return;
+    const { length } = this.objects;
+    this.#cellCount = 0;
+    if (this.#isHashed && Object.getPrototypeOf(object) !== Object.prototype) hashInner(object);
+    if (!replaceCells(object, this.replace)) {
+      this.#holders ??= [];
+      this.#holders.push(object);
+    }
+    const isSmallLeaf = this.objects.length === length && this.#cellCount <= 2 * forgottenCountMax;
+    this.#visitCount += 1;
+    if (isSmallLeaf || this.#visitCount <= forgottenCountMax) return;
+    this.#seen ??= new Set();
+    this.#seen.add(object);
   }
 }
 
@@ -100,7 +114,7 @@ function replaceFrozen(
  */
 export function stripAdded(): Copies | undefined {
   const walk = new Walk(true);
-  for (const object of call.added) walk.replace(object);
+  for (const object of call.added) walk.objects.push(object);
   const copies = walk.finish();
   call.unviewedCount += walk.objects.length;
   return copies;

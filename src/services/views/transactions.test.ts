@@ -509,6 +509,21 @@ test('replicas whose commands write different values have different hashes', () 
   );
 });
 
+test('a frozen constant in the state gives the hash that its copy gives', () => {
+  const frozen = () =>
+    Object.freeze({ name: 'free', days: Object.freeze([1]), since: new Date(0) });
+  const constant = frozen();
+  const hashWith = (stored: object, next: object): unknown => {
+    const replica = replicaOf(() => ({ plans: [] as object[] }));
+    replica.run(({ plans }) => plans.push(stored));
+    replica.run(({ plans }) => plans.push(next) && plans.push(plans[0] ?? {}, { old: plans[0] }));
+    return replica.instance.hasher?.hashes[1];
+  };
+  assert.equal(hashWith(constant, constant), hashWith(frozen(), constant));
+  const other = Object.freeze({ ...constant, name: 'paid' });
+  assert.notEqual(hashWith(constant, other), hashWith(constant, constant));
+});
+
 test('the memory guard expects the views of a scan until they are kept', () => {
   const size = 20_000;
   const records = () => Array.from({ length: size }, (_, id) => ({ id }));

@@ -85,10 +85,9 @@ export function rawOf<Value>(value: Value): Value {
 
 /** What goes into `container`, under `key`, for a value that a command writes. */
 export function stored(value: unknown, container: object, key: unknown): unknown {
-  hashValue(value);
-  if (!isObject(value)) return value;
   const raw = rawOf(value);
-  if (raw === value) {
+  hashValue(raw);
+  if (raw === value && isObject(raw)) {
     call.added.push(raw);
     call.addedSet?.add(raw);
     call.places.push(container, key);

@@ -2,13 +2,17 @@
 // time must not grow with a value that the command has only extended, such as a long text.
 
 import { crc32 } from 'node:zlib';
+import { isObject } from '../../base/plain-object.ts';
 import { withNumber, withWord } from '../data/quick-hash.ts';
+import { wideKeyCounts } from '../data/rows.ts';
 import { call } from './call.ts';
 
 /** Of a longer text, only the length counts, and of a longer byte array also its beginning. */
 const hashedLengthMax = 4_096;
 /** Of a shorter text, this many characters count at each end. */
 const endLength = 16;
+/** The most values of a locked object that has any hashed. */
+const lockedCountMax = 64;
 
 /** Arbitrary, and large so that they differ from the small numbers that a state tends to have. */
 const salts = {
@@ -20,8 +24,24 @@ const salts = {
 /** That of FNV-1a. */
 const prime = 0x0100_0193;
 
-/** All objects count alike. The contents of new ones are hashed at the commit. */
+/** The contents of a new object that is not locked are hashed at the commit. @param value raw */
 export function hashValue(value: unknown): void {
+  hashPrimitive(value);
+  if (isObject(value) && !Object.isExtensible(value)) hashLocked(value);
+}
+
+/**
+ * A frozen object may be a constant of the program, which one replica has in its state while a
+ * restored one has a copy. So its hash must not depend on whether it is new.
+ */
+function hashLocked(object: object): void {
+  if (ArrayBuffer.isView(object) || wideKeyCounts.has(object)) return;
+  const values = Array.isArray(object) ? object : Object.values(object);
+  if (values.length <= lockedCountMax) for (const value of values) hashPrimitive(value);
+}
+
+/** All objects count alike. */
+function hashPrimitive(value: unknown): void {
   const { hash } = call;
   if (typeof value === 'number') call.hash = withNumber(hash, value);
   else if (typeof value === 'string') call.hash = withEnds(hash, value);
