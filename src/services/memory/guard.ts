@@ -6,14 +6,15 @@ import type { AnyDefinition } from '../definition.ts';
 import { isOfLibrary } from '../service/commands.ts';
 import { Refused } from '../service/context.ts';
 import type { Transaction } from '../service/store.ts';
+import type { Versions } from '../service/versions.ts';
 import type { Call } from '../views/call.ts';
 import { HeapRoom } from '../views/room.ts';
 import { withoutViews } from '../views/strip.ts';
 import { begin, commit, endQuery, rollBack, viewOfState } from '../views/transactions.ts';
 
 /** With a `stateCodec`, a state may have objects with private fields, which throw on a view. */
-export function hasViews(definition: AnyDefinition): boolean {
-  return definition.stateCodec === undefined && !isOfLibrary(definition);
+export function hasViews({ newest }: Pick<Versions, 'newest'>, definition: AnyDefinition): boolean {
+  return definition.stateCodec === undefined && !isOfLibrary(newest.definition);
 }
 
 export class Guard {

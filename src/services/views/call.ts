@@ -58,7 +58,7 @@ export class Call {
   heldCount = 0;
   /** Four cells for each write: its `Undo`, and the three arguments. */
   readonly undos: unknown[] = [];
-  /** The writes to each array or Map, once `undos` is long. Infinite if an undo has a copy of it. */
+  /** The writes to each array or Map, once `undos` is long. Infinite if it is saved whole. */
   writeCounts: Map<object, number> | undefined;
   /** The objects that the command has made and stored. They are new, so they need no views. */
   readonly added: object[] = [];

@@ -13,7 +13,12 @@ import { kindOf, rawOf, shallowCopyOf } from './views.ts';
  * the same treatment, and the application must not get it.
  */
 export function presentOf<Value>(value: Value): Value {
-  return isObject(value) ? presentContentsOf(rawOf(value)) : value;
+  try {
+    return isObject(value) ? presentContentsOf(rawOf(value)) : value;
+  } catch {
+    // It is a proxy of the application.
+    return value;
+  }
 }
 
 /**

@@ -119,7 +119,7 @@ async function checkReplicas(specimen: Specimen, input: CheckInput): Promise<voi
   const { newest } = versionsOf(definition);
   await checkSteps(specimen, replay, (entry) => readsOf(check, newest, entry));
   // Views undo a command that fails, and stop one at another key, which `applyWithoutBug` reports.
-  if (hasViews(newest.definition)) return;
+  if (hasViews({ newest }, newest.definition)) return;
   const replayed = () => replay.entries();
   const mistake =
     (await findLateRefusal(definition, replayed)) ??
