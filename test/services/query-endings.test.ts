@@ -180,7 +180,7 @@ test('a command, timer or query that holds the node is a finding, for a while (s
   );
   assert.equal(logged('slow-command')[0]?.fields?.heldMs, 700);
   assert.match(`${told[1]?.nextStep}`, /unguarded: true/);
-  assert.match(`${logged('slow-query')[0]?.fields?.advice}`, /unguarded: true/);
+  assert.match(logged('slow-query')[0]?.fields?.advice as string, /unguarded: true/);
   const slow = a.service(blog) as object as Record<string, () => Promise<void>>;
   for (const name of many) await cluster.drive((slow[name] as () => Promise<void>)());
   assert.equal((await findings('slow-query')).length, incidentLimits.namesMax);

@@ -83,7 +83,13 @@ function watched(cluster: NodeCluster, nodeId: string, service: Factory, start: 
     const agenda = (): Agenda => machine.agenda?.() as Agenda;
     return {
       ...machine,
-      agenda: onAgenda ? () => Promise.resolve(agenda()).finally(onAgenda) : agenda,
+      agenda: onAgenda
+        ? () =>
+            Promise.resolve(agenda()).then(async (facts) => {
+              await onAgenda();
+              return facts;
+            })
+        : agenda,
       async tryVersion(version, isLast, range) {
         onDryRun?.();
         await machine.tryVersion?.(version, isLast, range);

@@ -100,7 +100,7 @@ const withProperties = {
     ...anyObject.copies,
     spreadFields: (target) => ({ ...target }),
     objectKeys: (target) => Object.keys(target),
-    objectValues: (target) => Object.values(target),
+    objectValues: (target) => Object.values<unknown>(target as never),
     objectEntries: (target) => Object.entries(target),
   },
 } satisfies OperationsByEffect<object>;
@@ -192,7 +192,7 @@ const array: OperationsByEffect<unknown[]> = {
   },
   removes: {
     setLength: (target, draws) => (target.length = draws.index()),
-    deleteItem: (target, draws) => delete target[draws.index()],
+    deleteItem: (target, draws) => delete (target as Record<number, unknown>)[draws.index()],
     ...methods(Array, 'pop shift'),
     ...methods(Array, 'splice', index, index, value),
     cut: (target, draws) => target.splice(draws.index()),

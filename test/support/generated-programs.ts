@@ -73,7 +73,8 @@ export class Program implements Draws {
 
   run(state: object, context: ProgramContext): unknown {
     const { key } = this.#plan;
-    if (key !== undefined) this.#rootMaps = state instanceof Map ? [state] : Object.values(state);
+    if (key !== undefined)
+      this.#rootMaps = (state instanceof Map ? [state] : Object.values(state)) as never;
     for (const root of key === undefined ? [state] : this.#rootMaps.map((map) => map.get(key)))
       this.#explore(root);
     for (let count = 1 + this.random.below(24); count > 0; count--) {

@@ -67,7 +67,7 @@ const makers: readonly ((source: Source) => object)[] = [
   newRecord,
   newRecord,
   newArray,
-  (source) => Object.setPrototypeOf(newRecord(source), null),
+  (source) => Object.setPrototypeOf(newRecord(source), null) as object,
   (source) => Object.assign(newArray(source), { [source.random.below(8)]: source.value() }),
   (source) => new Map(several(source, () => [source.value(), source.value()])),
   (source) => new Set(newArray(source)),
@@ -101,8 +101,9 @@ export function randomObjects(random: Random): object[] {
 
 /** The prototype if it is data, and not that of a class. */
 function dataPrototypeOf(object: object): object | null | undefined {
-  const prototype = kindOf(object) === 'record' ? Object.getPrototypeOf(object) : undefined;
-  return prototype === Object.prototype ? undefined : prototype;
+  const prototype: unknown =
+    kindOf(object) === 'record' ? Object.getPrototypeOf(object) : undefined;
+  return prototype === Object.prototype ? undefined : (prototype as object | null | undefined);
 }
 
 /** The keys and values of an object, in their order. */
@@ -112,7 +113,7 @@ export function contentsOf(object: object): unknown[] {
   if (object instanceof Date) return [object.getTime()];
   if (object instanceof Uint8Array) return [Buffer.isBuffer(object), object.length, crc32(object)];
   const length = Array.isArray(object) ? object.length : undefined;
-  return [length, ...Object.keys(object), ...Object.values(object)];
+  return [length, ...Object.keys(object), ...Object.values<unknown>(object as never)];
 }
 
 /** Also the prototype. Fails at a view. */

@@ -16,7 +16,7 @@ import { pause, type Steps, stepWork } from '../data/steps.ts';
 import type { ReadTable } from '../table/builder.ts';
 import { FingerprintCounts, Fingerprints } from '../table/fingerprints.ts';
 import { firstCountMax } from '../table/row-numbers.ts';
-import { viewBytesOf } from '../views/views.ts';
+import { viewBytesOf } from '../views/kinds.ts';
 import { lookAlikeShareOf } from './look-alikes.ts';
 
 /** What a snapshot, digest or restore has found. */

@@ -11,7 +11,7 @@ import { bytesOfSnapshot, snapshotDataOf } from '../../testing/snapshot-bytes.ts
 import type { MachineDefinition } from '../definition.ts';
 import { defineMachine } from '../machine.ts';
 import { dataCodec } from '../table/data-codec.ts';
-import { viewBytes } from '../views/room.ts';
+import { viewBytes } from '../views/kinds.ts';
 import { narrowDifference, rootFocus } from './outline.ts';
 
 type State = { value?: unknown };

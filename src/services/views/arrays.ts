@@ -66,7 +66,7 @@ replace(['reduce', 'reduceRight'], (raw, given, view, native) => {
   const [step, first] = given;
   if (given.length < 2 || typeof step !== 'function') return native.apply(view, given);
   const next = (sum: unknown, item: unknown, at: number): unknown =>
-    step(sum, viewOf(item), at, view);
+    (step as AnyFunction)(sum, viewOf(item), at, view);
   return native.call(raw, next, first);
 });
 

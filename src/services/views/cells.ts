@@ -3,6 +3,7 @@
 
 import { types } from 'node:util';
 import { isObject } from '../../base/plain-object.ts';
+import { isError } from '../commands/thrown.ts';
 import { protectors } from '../data/objects.ts';
 import { protectionOf } from '../data/rows.ts';
 import type { Collection, Fields } from './call.ts';
@@ -16,9 +17,9 @@ export function replaceCells(object: object, replace: Replace): boolean {
   const prototype = Object.getPrototypeOf(object) as object | null;
   if (prototype === Object.prototype) return replaceProperties(object, replace);
   if (Array.isArray(object)) return replaceItems(object, replace);
+  if (prototype === Date.prototype || ArrayBuffer.isView(object)) return true;
   if (types.isMap(object) || types.isSet(object)) return replaceEntries(object, replace);
-  if (ArrayBuffer.isView(object)) return true;
-  if (types.isNativeError(object) && Object.hasOwn(object, 'cause'))
+  if (isError(object) && Object.hasOwn(object, 'cause'))
     Reflect.set(object, 'cause', replace(object.cause));
   // The key `__proto__` makes data the prototype of an object.
   const isOfClass = prototype === null || prototype.constructor?.prototype === prototype;

@@ -129,7 +129,7 @@ for (const name of [
 ])
   setMethods[name] = function (this: AnySet, other: unknown): unknown {
     const copy = new Set(this);
-    return Reflect.apply(Reflect.get(copy, name), copy, [other]);
+    return (Reflect.get(copy, name) as (other: unknown) => unknown).call(copy, other);
   };
 
 /** A method that a later JavaScript adds stays the native one, which throws. */
@@ -137,7 +137,7 @@ function handlerOf(methods: Fields, prototype: object): ProxyHandler<Collection>
   const names = Reflect.ownKeys(methods).filter((name) => name in prototype);
   const byName = new Map(names.map((name) => [name, methods[name]]));
   return {
-    get(raw, name, view) {
+    get(raw, name, view: object) {
       const method = byName.get(name);
       if (method !== undefined) {
         if (call.kind === 'none') return method;

@@ -126,8 +126,8 @@ export function presentContentsOf<Raw>(raw: Raw): Raw {
 export class DraftIterator extends NativeIterator {
   readonly #raw: Collection;
   readonly #part: 'keys' | 'values' | 'entries';
-  #keys: Iterator<unknown>;
-  #values: Iterator<unknown>;
+  #keys: Iterator<unknown, unknown>;
+  #values: Iterator<unknown, unknown>;
   /** Whether the collection's own entries have ended. */
   #isBeyond = false;
 

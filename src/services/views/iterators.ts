@@ -9,9 +9,9 @@ export const NativeIterator: new () => object = (
 ).Iterator;
 
 export class ViewIterator extends NativeIterator {
-  readonly #values: Iterator<unknown>;
+  readonly #values: Iterator<unknown, unknown>;
 
-  constructor(values: Iterator<unknown>) {
+  constructor(values: Iterator<unknown, unknown>) {
     super();
     this.#values = values;
   }
@@ -24,10 +24,10 @@ export class ViewIterator extends NativeIterator {
 
 /** Two iterators are quicker than one that makes a pair for each entry. */
 export class PairIterator extends NativeIterator {
-  readonly #keys: Iterator<unknown>;
-  readonly #values: Iterator<unknown>;
+  readonly #keys: Iterator<unknown, unknown>;
+  readonly #values: Iterator<unknown, unknown>;
 
-  constructor(raw: { keys(): Iterator<unknown>; values(): Iterator<unknown> }) {
+  constructor(raw: { keys(): Iterator<unknown, unknown>; values(): Iterator<unknown, unknown> }) {
     super();
     this.#keys = raw.keys();
     this.#values = raw.values();

@@ -5,8 +5,9 @@ import { isObject } from '../../base/plain-object.ts';
 import { type Collection, call } from './call.ts';
 import { lockLike, replaceCells } from './cells.ts';
 import { presentContentsOf } from './entries.ts';
+import { kindOf, shallowCopyOf } from './kinds.ts';
 import { checkWhole } from './rules.ts';
-import { kindOf, rawOf, shallowCopyOf } from './views.ts';
+import { rawOf } from './views.ts';
 
 /**
  * The object behind a view, as the call has left it so far; any other value itself. Its parts need

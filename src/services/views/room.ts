@@ -3,10 +3,8 @@
 
 import { isKommanderError, UntypedKommanderError } from '../../base/errors.ts';
 import type { Call, Room } from './call.ts';
+import { viewBytes } from './kinds.ts';
 import { violated } from './rules.ts';
-
-/** A kept view with the field that holds it. */
-export const viewBytes = 72;
 
 export const roomLimits = {
   /** The views and notes between two looks at the heap. */

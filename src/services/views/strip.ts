@@ -6,7 +6,8 @@ import { types } from 'node:util';
 import { isObject } from '../../base/plain-object.ts';
 import { type Collection, call, type Fields } from './call.ts';
 import { lockLike, type Replace, replaceCells } from './cells.ts';
-import { kindOf, rawOf, shallowCopyOf } from './views.ts';
+import { kindOf, shallowCopyOf } from './kinds.ts';
+import { rawOf } from './views.ts';
 import { hashBytes, hashValue } from './write-hash.ts';
 
 /** The copies of frozen objects, which could not give up their views. */
@@ -87,8 +88,9 @@ function replaceFrozen(
   const frozenParents = new Map<unknown, object[]>();
   for (const parent of objects.filter(Object.isFrozen))
     replaceCells(parent, (cell) => {
-      if (isObject(cell))
-        frozenParents.get(cell)?.push(parent) ?? frozenParents.set(cell, [parent]);
+      const parents = frozenParents.get(cell);
+      if (parents !== undefined) parents.push(parent);
+      else if (isObject(cell)) frozenParents.set(cell, [parent]);
       return cell;
     });
   const copies = new Map(earlier);

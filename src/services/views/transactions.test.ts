@@ -62,11 +62,11 @@ function replicaOf<State extends object>(
     get state() {
       return instance.state as State;
     },
-    run(given: Script<State>) {
+    run: (given: Script<State>) => {
       script = given;
       return apply(service.encode({ name: 'run', input: undefined } as never));
     },
-    ask(given: Script<State>, name = 'ask') {
+    ask: (given: Script<State>, name = 'ask') => {
       script = given;
       const request = { name, key: 'ada', firstVersion: 1, lastVersion: 2, inputs: [undefined] };
       const limits = { deadlineMs: Number.POSITIVE_INFINITY, signal: undefined };
@@ -88,7 +88,7 @@ const everything = () => ({
 type Everything = ReturnType<typeof everything>;
 
 const writes: readonly (readonly [RegExp, Script<Everything>])[] = [
-  [/calls sort\(\); use toSorted\(\)/, ({ list }) => list.sort()],
+  [/calls sort\(\); use toSorted\(\)/, ({ list }) => list.sort((one, other) => one - other)],
   [/calls reverse\(\); use toReversed\(\)/, ({ list }) => list.reverse()],
   [/calls splice\(\); use slice\(\)/, ({ list }) => list.splice(1)],
   [/calls push\(\)/, ({ list }) => list.push(1)],
@@ -260,12 +260,12 @@ test('a query with a key fails at another key, and one without reads all', () =>
 });
 
 test('what could not be undone or stored is refused', () => {
-  const initial = () => ({ ...everything(), closed: Object.preventExtensions([1]) as number[] });
+  const initial = () => ({ ...everything(), closed: Object.preventExtensions<number[]>([1]) });
   const replica = replicaOf(initial);
   const deeds: readonly (readonly [RegExp, Script<ReturnType<typeof initial>>])[] = [
     [/freezes, seals or redefines/, ({ record }) => Object.freeze(record)],
     [/freezes, seals or redefines/, ({ record }) => Object.defineProperty(record, 'a', {})],
-    [/freezes, seals or redefines/, ({ record }) => Object.setPrototypeOf(record, null)],
+    [/freezes, seals or redefines/, ({ record }) => Reflect.setPrototypeOf(record, null)],
     [/not extensible/, ({ closed }) => closed.shift()],
     [/not extensible/, ({ closed }) => closed.pop()],
     [/not extensible/, ({ closed }) => Reflect.deleteProperty(closed, 0)],
@@ -310,7 +310,7 @@ test('a function that would miss the entries of a view fails', () => {
   const answer = replica.ask(([map]) => [
     Reflect.set(map, Symbol.toStringTag, undefined),
     [...map],
-    String(map),
+    Object.prototype.toString.call(map),
     JSON.stringify(map),
   ]);
   assert.deepEqual(answer, [false, [['a', 1]], '[object Map]', '{}']);

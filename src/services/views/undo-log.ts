@@ -13,7 +13,7 @@ const cellsPerWrite = 4;
 const recentCount = 8;
 
 export const undos = {
-  assign(raw: Fields, name: PropertyKey, old: unknown): void {
+  assign: (raw: Fields, name: PropertyKey, old: unknown): void => {
     // The write may have failed, because the property is not writable.
     Reflect.set(raw, name, old);
   },
@@ -29,13 +29,17 @@ export const undos = {
   prototype: (raw: Fields, _: unknown, old: object): unknown => Reflect.setPrototypeOf(raw, old),
   unshift: (raw: unknown[], _: unknown, old: unknown): unknown => raw.unshift(old),
   /** `old` is short, or the array would have been saved as a whole. */
-  splice(raw: unknown[], [start, addedCount]: readonly [number, number], old: unknown[]): void {
+  splice: (
+    raw: unknown[],
+    [start, addedCount]: readonly [number, number],
+    old: unknown[],
+  ): void => {
     raw.splice(start, addedCount, ...old);
     for (let at = 0; at < old.length; at++)
       if (!(at in old)) Reflect.deleteProperty(raw, start + at);
   },
   /** It also serves a sealed array, whose length has then stayed. */
-  items(raw: unknown[], _: unknown, old: unknown[]): void {
+  items: (raw: unknown[], _: unknown, old: unknown[]): void => {
     Reflect.set(raw, 'length', old.length);
     for (let at = 0; at < old.length; at++)
       if (at in old) raw[at] = old[at];
@@ -43,7 +47,7 @@ export const undos = {
   },
   set: (raw: Map<unknown, unknown>, key: unknown, old: unknown): unknown => raw.set(key, old),
   delete: (raw: Collection, key: unknown): unknown => raw.delete(key),
-  refill(raw: Collection, keys: readonly unknown[], values: readonly unknown[]): void {
+  refill: (raw: Collection, keys: readonly unknown[], values: readonly unknown[]): void => {
     raw.clear();
     for (const [at, key] of keys.entries()) put(raw, key, values[at]);
   },

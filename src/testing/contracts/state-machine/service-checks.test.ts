@@ -92,13 +92,14 @@ test('the mistakes of timers, and of queries with a schema, are found', async ()
 });
 
 test('a write is found in `health`, in an unguarded query, and if the query catches the error', async () => {
-  const sort = ({ log }: { log: number[] }) => void log.sort();
+  const sort = ({ log }: { log: number[] }) => void log.sort((one, other) => one - other);
   const caught = (state: { log: number[] }) => {
     try {
       sort(state);
     } catch {}
   };
-  const escaping = (state: object) => Object.getOwnPropertyDescriptor(state, 'log')?.value.pop();
+  const escaping = (state: object) =>
+    (Object.getOwnPropertyDescriptor(state, 'log')?.value as number[] | undefined)?.pop();
   const sorts = /may only read the state, but it calls sort\(\); use toSorted/;
   for (const [reader, message] of [
     [{ health: sort }, /health may only read the state/],
