@@ -260,7 +260,7 @@ const date: OperationsByEffect<Date> = {
 };
 
 const bytes: OperationsByEffect<Uint8Array> = {
-  reads: { ...methods(Uint8Array, 'at', index), isBuffer: Buffer.isBuffer },
+  reads: { ...methods(Uint8Array, 'at', index), isBuffer: (bytes) => Buffer.isBuffer(bytes) },
   copies: { copy: (target) => new Uint8Array(target) },
   writes: {
     setByte: (target, draws) => (target[draws.index()] = draws.index()),

@@ -256,8 +256,14 @@ const orders = defineMachine({
   },
 });
 
-test('typed states stay equal through a split, a merge and restarts, and a read that sorts is found with its path (slow)', async () => {
-  await using cluster = nodeCluster({ machine: () => orders() });
+test('typed states stay equal through a split, a merge and restarts, and an unguarded sort is found with its path (slow)', async () => {
+  const machines = new Map<string, ReturnType<typeof orders>>();
+  const machine = (nodeId: string, partitionId: number): StateMachine => {
+    const made = orders();
+    machines.set(`${nodeId} ${partitionId}`, made);
+    return made;
+  };
+  await using cluster = nodeCluster({ machine });
   await cluster.openAll();
   const names = Array.from({ length: 1_000 }, (_, count) => `order ${count}`);
   const verified = () => cluster.drive(cluster.node('a').verify());
@@ -273,8 +279,10 @@ test('typed states stay equal through a split, a merge and restarts, and a read 
   assert.equal((await verified()).outcome, 'equal');
   assert.deepEqual(logged(cluster, 'replicas-differ'), []);
 
-  const handle = cluster.node('b').partition(1, orders);
-  await cluster.drive(handle.read((state) => state.orders.get('order 777')?.seats.sort()));
+  machines
+    .get('b 1')
+    ?.state.orders.get('order 777')
+    ?.seats.sort((one, other) => one - other);
   const [{ groups, path } = assert.fail()] = (await verified()).partitions;
   assert.deepEqual([groups, path], [[['a', 'c'], ['b']], '$.orders.get("order 777").seats[0]']);
 });

@@ -130,7 +130,7 @@ function likelyCauses(doAllReplicasDiffer: boolean): string {
   const nondeterminism =
     'a command uses the clock, randomness or something else outside its arguments';
   const others =
-    'the nodes run or ran different code for a command or for initial; a read or query changes the state';
+    'the nodes run or ran different code for a command or for initial; a query that is not guarded changes the state';
   const applicationCauses = doAllReplicasDiffer
     ? `${nondeterminism}; ${others}`
     : `${others}; ${nondeterminism}`;

@@ -148,7 +148,7 @@ interface StateRead {
   readonly name: string;
   /** The only key that it may use. */
   readonly key?: string | undefined;
-  run(state: object): unknown;
+  readonly run: (state: object) => unknown;
 }
 
 /** @param entry the last one that was applied */
@@ -165,8 +165,9 @@ async function readsOf(
       run: (state) => read(state as never, entry?.index ?? 0),
     }),
   );
-  const { health, keyed } = definition;
-  if (health !== undefined) all.push({ name: 'health', run: (state) => health(state, context) });
+  const { keyed } = definition;
+  if (definition.health !== undefined)
+    all.push({ name: 'health', run: (state) => definition.health?.(state, context) });
   for (const [name, query] of queries)
     for (const argument of queryArguments[name] ?? [undefined]) {
       const { input: schema, key: keyFunction, unguarded } = query.options ?? {};
