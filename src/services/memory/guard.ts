@@ -49,8 +49,15 @@ export class Guard {
   }
 
   /** @param key the only key that the command may use */
-  beginCommand(name: string, state: object, key: string | undefined): Transaction {
-    return new Command(this, this.#begin('command', name, state, key));
+  beginCommand(
+    name: string,
+    state: object,
+    key: string | undefined,
+    mayReadAll: boolean,
+  ): Transaction {
+    const call = this.#begin('command', name, state, key);
+    call.mayReadAll = mayReadAll;
+    return new Command(this, call);
   }
 
   /**

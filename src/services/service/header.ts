@@ -49,6 +49,8 @@ export interface Header extends LogTime {
    * of other keys, as up to format 6 and in 0.12.0.
    */
   hasTransactions?: true;
+  /** The version that ran before that, whose keyed commands may still loop over all keys. */
+  loopingVersion?: number;
   /**
    * The id of the bundled (frozen) code that has applied the last entry. A merge clears it until
    * the next entry.
@@ -130,6 +132,7 @@ export function mergedHeader(
   const ordersFailedTimers = target.ordersFailedTimers ?? source.ordersFailedTimers;
   const guardsConsumers = target.guardsConsumers ?? source.guardsConsumers;
   const hasTransactions = target.hasTransactions ?? source.hasTransactions;
+  const loopingVersion = Math.max(loopingVersionOf(target), loopingVersionOf(source));
   const keys = target.keys && {
     ...target.keys,
     fromHash: Math.min(target.keys.fromHash, merge.range.fromHash),
@@ -148,9 +151,14 @@ export function mergedHeader(
       ...(guardsConsumers && { guardsConsumers }),
       ...(keys && { keys }),
       ...(hasTransactions && { hasTransactions }),
+      ...(hasTransactions && loopingVersion > 0 && { loopingVersion }),
     },
     delaysMs: [time.timeMs - targetTime.timeMs, time.timeMs - sourceTime.timeMs],
   };
+}
+
+function loopingVersionOf({ hasTransactions, loopingVersion = 0, version }: Header): number {
+  return hasTransactions ? loopingVersion : version;
 }
 
 function timeAt({ timeMs, leadMs }: LogTime, wallMs: number): LogTime {

@@ -72,6 +72,9 @@ export class Call {
   /** Those of them that are not extensible. */
   savedLocked: Set<object> | undefined;
   drafts: Map<Collection, Draft> | undefined;
+  /** Whether the command may loop over the Maps of a `keyed` state (`earlier/loops.ts`). */
+  mayReadAll = false;
+  hasReadAll = false;
   /** The fields that the command has added to a `keyed` state. */
   newFields: PropertyKey[] | undefined;
   /** The Map or Set whose method was asked for last, which spares that method a trap. */

@@ -75,7 +75,7 @@ function sharedMethods(kind: 'Map' | 'Set'): Fields {
     clear(this: Collection) {
       checkWrite(clearing);
       const raw = rawIn(this);
-      checkWhole(raw, 'it clears a Map');
+      checkWhole(raw, 'it clears a Map', false);
       clearEntries(raw);
     },
   };

@@ -80,12 +80,14 @@ export function refuseProperty(name: PropertyKey): never {
 /** @throws TypeError if `raw` is a Map of a `keyed` state, and `key` is not that of the call */
 export function checkKey(raw: object, key: unknown): void {
   if (call.key !== undefined && key !== call.key && call.isKeyed(raw) && !isOwnKey(key))
-    throw otherKey(`the entry ${shown(key)}`);
+    throw otherEntry(key);
 }
 
 /** @throws TypeError if a command is about to use all entries of a Map of a `keyed` state */
-export function checkWhole(raw: object, use: string): void {
-  if (call.kind === 'command' && call.isKeyed(raw)) throw otherKey(`the other entries (${use})`);
+export function checkWhole(raw: object, use: string, isRead = true): void {
+  if (call.kind !== 'command' || !call.isKeyed(raw)) return;
+  if (!isRead || !call.mayReadAll) throw otherKey(`the other entries (${use})`);
+  call.hasReadAll = true;
 }
 
 /**
@@ -105,13 +107,17 @@ export function checkNewFields(): void {
     const map = (call.state as Fields)[name];
     if (!types.isMap(map))
       throw new TypeError(`${call.name} adds ${shown(name)} to a keyed state, but that is no Map`);
-    for (const key of map.keys()) if (!isOwnKey(key)) throw otherKey(`the entry ${shown(key)}`);
+    for (const key of map.keys()) if (!isOwnKey(key)) throw otherEntry(key);
   }
 }
 
 /** A split takes a key that is a number as its text. */
-function isOwnKey(key: unknown): boolean {
+export function isOwnKey(key: unknown): boolean {
   return !isObject(key) && String(key) === call.key;
+}
+
+export function otherEntry(key: unknown): Error {
+  return otherKey(`the entry ${shown(key)}`);
 }
 
 function otherKey(what: string): Error {

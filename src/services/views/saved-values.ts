@@ -55,14 +55,19 @@ export function restoreSaved({ saved }: Call): 'date' | 'bytes' | undefined {
   return kind;
 }
 
+/** The Dates and byte arrays that the call has changed. */
+export function changedValuesOf({ saved }: Call): (Date | Uint8Array)[] {
+  const isChangedAt = (value: unknown, at: number): boolean =>
+    at % 2 === 0 && isChanged(value, saved[at + 1] as number | Buffer);
+  return saved.filter(isChangedAt) as (Date | Uint8Array)[];
+}
+
 /** Adds what the command has changed to the hash of its writes. */
-export function hashSaved({ saved }: Call): void {
-  for (let at = 0; at < saved.length; at += 2) {
-    const old = saved[at + 1] as number | Buffer;
-    if (!isChanged(saved[at], old)) continue;
-    if (typeof old === 'number') hashValue((saved[at] as Date).getTime());
-    else hashBytes(saved[at] as Uint8Array);
-  }
+export function hashSaved(committed: Call): void {
+  if (committed.saved.length === 0) return;
+  for (const value of changedValuesOf(committed))
+    if (ArrayBuffer.isView(value)) hashBytes(value);
+    else hashValue(value.getTime());
 }
 
 function isChanged(value: unknown, old: number | Buffer): boolean {

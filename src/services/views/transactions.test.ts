@@ -233,6 +233,42 @@ test('a keyed command fails at another key, also if it catches the error', () =>
   assert.throws(() => replica.run(refusing), { code: 'COMMAND_FAILED' });
 });
 
+test('a version from before the step may loop over all keys, but not change them', () => {
+  const initial = () => ({
+    balances: accounts().balances.set('eve', { at: new Date(0) } as never),
+  });
+  const commands = { run: command({ key: () => 'ada' }, () => {}) };
+  const next = { version: 2, previous: defineMachine({ initial, keyed: true, commands }) };
+  const replicaAt = (options: object) => {
+    const replica = replicaOf(
+      initial,
+      { keyed: true, ...options },
+      { kind: 'journal', version: 1 },
+    );
+    replica.step({ kind: 'transact', version: 1 });
+    return replica;
+  };
+  const replica = replicaAt({});
+  const at = ({ balances }: Accounts, index: number) =>
+    must([...balances.values()][index], 'it is');
+  const uses: readonly Script<Accounts>[] = [
+    (state) => at(state, 1).seen.add('ada'),
+    (state) => ++at(state, 1).cents,
+    (state) => (Reflect.get(at(state, 2), 'at') as Date).setTime(1),
+    ({ balances }) => balances.get('bob'),
+    ({ balances }) => balances.clear(),
+  ];
+  for (const use of uses) assert.throws(() => replica.run(use), /run has the key "ada"/);
+  assert.deepEqual(replica.state, initial());
+  const own: Script<Accounts> = (state) => ++at(state, 0).cents + state.balances.size;
+  assert.equal(replica.run(own), 104);
+
+  const later = replicaAt(next);
+  later.step({ kind: 'switch', version: 2 });
+  later.step({ kind: 'transact', version: 2 });
+  assert.throws(() => later.run(own), /loops over a Map/);
+});
+
 test('a keyed command may use all that lies under its key, and add a Map for it', () => {
   const replica = replicaOf(accounts, { keyed: true });
   const size = replica.run((state) => {

@@ -5,6 +5,7 @@
 import { arrayHandler } from './arrays.ts';
 import { type Call, enter, leave, call as running } from './call.ts';
 import { mapHandler, setHandler } from './collections.ts';
+import { checkOtherEntries } from './earlier/loops.ts';
 import { applyDrafts } from './entries.ts';
 import { objectHandler } from './objects.ts';
 import { replaceStructuredClone, restoreStructuredClone } from './present.ts';
@@ -46,6 +47,7 @@ export function viewOfState({ state }: Call): object {
 export function commit(call: Call, result: unknown): unknown {
   if (call.violation !== undefined) throw call.violation;
   checkNewFields();
+  if (call.hasReadAll) checkOtherEntries(call);
   const copies = call.added.length > 0 ? stripAdded() : undefined;
   // Nothing can fail from here on.
   if (call.drafts !== undefined) applyDrafts(call.drafts);

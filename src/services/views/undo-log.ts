@@ -119,6 +119,10 @@ export function isRecentlyNoted(raw: object, name?: PropertyKey): boolean {
   return false;
 }
 
+export function writtenObjectsOf({ undos: cells }: Call): object[] {
+  return cells.filter((_, at) => at % cellsPerWrite === 1) as object[];
+}
+
 export function undoWrites(failed: Call): void {
   const cells = failed.undos as never[];
   for (let at = cells.length - cellsPerWrite; at >= 0; at -= cellsPerWrite) {
