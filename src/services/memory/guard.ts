@@ -7,6 +7,7 @@ import { isOfLibrary } from '../service/commands.ts';
 import { Refused } from '../service/context.ts';
 import type { Transaction } from '../service/store.ts';
 import type { Versions } from '../service/versions.ts';
+import type { KeptViews } from '../state/heap-needs.ts';
 import type { Call } from '../views/call.ts';
 import { HeapRoom } from '../views/room.ts';
 import { withoutViews } from '../views/strip.ts';
@@ -18,7 +19,7 @@ export function hasViews({ newest }: Pick<Versions, 'newest'>, definition: AnyDe
 }
 
 export class Guard {
-  readonly room: HeapRoom;
+  readonly #room: HeapRoom;
   /** The sum of the hashes of all writes that were committed. */
   changeSum = 0;
   /** At most this many objects of the state have no view kept. */
@@ -27,13 +28,22 @@ export class Guard {
   #mayBeFrozen = false;
 
   constructor(checkHeap: (imminentBytes: number) => void = () => {}) {
-    this.room = new HeapRoom(checkHeap);
+    this.#room = new HeapRoom(checkHeap);
   }
 
-  /** The objects for which a scan would keep further views. */
-  unviewedCountOf(objectCount: number): number {
-    this.#unviewedCount = Math.max(0, Math.min(this.#unviewedCount, objectCount));
-    return this.#unviewedCount;
+  /**
+   * A query that lacks the room for its views fails, but a command must not. So room is reserved
+   * only for a state whose commands get views.
+   */
+  keptViews(hasCommands: boolean): KeptViews {
+    return {
+      reserveFor: (objectCount, bytesPerView, otherBytes) => {
+        this.#unviewedCount = Math.max(0, Math.min(this.#unviewedCount, objectCount));
+        const scanBytes = this.#unviewedCount * bytesPerView;
+        this.#room.noteReserve(scanBytes + otherBytes);
+        return hasCommands ? scanBytes : 0;
+      },
+    };
   }
 
   /** Called when the state has been replaced by one that no call has seen. */
@@ -85,7 +95,7 @@ export class Guard {
 
   #begin(kind: 'command' | 'query', name: string, state: object, key: string | undefined): Call {
     const call = begin(kind, name, state, key);
-    call.room = this.room;
+    call.room = this.#room;
     call.trustsKeptViews = !this.#mayBeFrozen;
     return call;
   }

@@ -32,8 +32,11 @@ export interface Measure {
 
 /** What a replica knows of the views that its calls have kept. */
 export interface KeptViews {
-  /** How many of the state's objects may lack one. */
-  unviewedCountOf(objectCount: number): number;
+  /**
+   * The heap to reserve for the views of a scan.
+   * @param otherBytes what a snapshot or a growth needs beside them
+   */
+  reserveFor(objectCount: number, bytesPerView: number, otherBytes: number): number;
 }
 
 /** A snapshot's heap per queued object, and per object remembered in a Map that is 2/3 full. */
@@ -129,11 +132,11 @@ export function heapNeedsOf(
   const snapshotBytes = count * queuedBytes + rememberedCount * rememberedBytes + growthBytes / 2;
   // A restore fills collections of objects last, so they double while the rest is already there.
   const restoreBytes = count * restoredBytes + Math.max(...looked.map(presentBytesOf)) / 2;
-  const scanBytes = ((views?.unviewedCountOf(count) ?? 0) * sample.viewBytes) / sample.objectCount;
+  const otherBytes = Math.max(growthBytes, snapshotBytes);
+  const bytesPerView = sample.viewBytes / sample.objectCount;
+  const scanBytes = views?.reserveFor(count, bytesPerView, otherBytes) ?? 0;
   return {
-    spareHeapBytes: Math.ceil(
-      Math.max(restoreBytes, scanBytes + Math.max(growthBytes, snapshotBytes)),
-    ),
+    spareHeapBytes: Math.ceil(Math.max(restoreBytes, otherBytes + scanBytes)),
     imminentHeapBytes: Math.max(...looked.map(imminentBytesOf)),
   };
 }

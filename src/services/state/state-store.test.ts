@@ -11,7 +11,6 @@ import { bytesOfSnapshot, snapshotDataOf } from '../../testing/snapshot-bytes.ts
 import type { MachineDefinition } from '../definition.ts';
 import { defineMachine } from '../machine.ts';
 import { dataCodec } from '../table/data-codec.ts';
-import { viewBytes } from '../views/kinds.ts';
 import { narrowDifference, rootFocus } from './outline.ts';
 
 type State = { value?: unknown };
@@ -272,7 +271,7 @@ test('the memory in use follows the state between snapshots, also in a collectio
   assert.deepEqual([spareKiB(holding(map)), spareKiB(hidden)], [28 * 32, 1]);
   const { length } = await snapshotOf(hidden);
   assert.deepEqual([spareKiB(hidden), hidden.memoryUse?.().stateBytes], [28 * 32, length]);
-  assert.equal(spareKiB(holding(list(10_240, () => ({})))), 10 * (50 + 12 / 2 + viewBytes));
+  assert.equal(spareKiB(holding(list(10_240, () => ({})))), 10 * (50 + 12 / 2));
 });
 
 test('the doubling of a Map counts once entries or commands may have filled most of its room', async () => {
@@ -285,7 +284,7 @@ test('the doubling of a Map counts once entries or commands may have filled most
 test('a few large or far entries do not make a state seem to need much heap', () => {
   const customers = new Map(list(10_000, (at) => [at, list(at < 8 ? 1_000 : 0, () => ({}))]));
   const machine = holding([customers, Object.assign([], { 4000000000: {} })]);
-  assert.ok((machine.memoryUse?.().spareHeapBytes ?? 0) < 2_000_000 + 18_000 * viewBytes);
+  assert.ok((machine.memoryUse?.().spareHeapBytes ?? 0) < 2_000_000);
 });
 
 test('a restored state needs the spare heap that it needed before (slow)', async () => {
@@ -301,15 +300,15 @@ test('the spare heap of a state that was never measured allows for objects that 
     Math.round((holding(list(400_000, make)).memoryUse?.().spareHeapBytes ?? 0) / 400_000);
   assert.equal(
     bytesPerObject((at) => ({ at })),
-    17 + viewBytes,
+    17,
   );
   assert.equal(
     bytesPerObject(() => ({ count: 0 })),
-    56 + viewBytes,
+    56,
   );
   assert.equal(
     bytesPerObject((at) => ({ at: Math.imul(at * at, 0x9e3779b1) >>> 15 })),
-    56 + viewBytes,
+    56,
   );
 });
 
