@@ -323,7 +323,16 @@ test('the replay goes on after a gap, and may begin but not end in one (slow)', 
     await cluster.advance(6_000);
     return new Date(cluster.timeMs);
   };
-  await cluster.advance(2_000);
+  // The first snapshot takes real time, and must not include the first command.
+  const hasBegun = () =>
+    listBackup({ from: store }).then(
+      ({ periods }) => periods.length > 0,
+      () => false,
+    );
+  for (let round = 0; round === 0 || !(await hasBegun()); round++) {
+    assert.ok(round < 100, 'the backup begins');
+    await cluster.advance(2_000);
+  }
   await add();
   isAway = true;
   await add();
