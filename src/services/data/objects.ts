@@ -4,7 +4,7 @@
 // of the exact size. A shape is a list of keys. Its objects come from `JSON.parse`, with `null` for
 // every value, and the caller then fills in the values.
 
-import type { Protection } from './rows.ts';
+import { type Protection, protectionOf } from './rows.ts';
 
 /** For each way in which an object can be locked against changes, the function that does it. */
 export const protectors: Readonly<Record<Protection, (object: object) => unknown>> = {
@@ -12,6 +12,12 @@ export const protectors: Readonly<Record<Protection, (object: object) => unknown
   sealed: Object.seal,
   closed: Object.preventExtensions,
 };
+
+/** Freezes, seals or closes `copy` if that was done to `original`. */
+export function lockLike(original: object, copy: object): void {
+  const protection = protectionOf(original);
+  if (protection !== undefined) protectors[protection](copy);
+}
 
 /** With more properties, V8 makes a hash table even of a literal. */
 const shapeKeysMax = 127;

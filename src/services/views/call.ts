@@ -2,7 +2,7 @@
 // the state and note how to undo that, and at any other time they refuse. Calls are synchronous, so
 // all replicas of a thread share this.
 
-import { types } from 'node:util';
+import { keyedMapsIn } from '../data/keyed-maps.ts';
 
 /** An object by its properties. */
 export type Fields = Record<PropertyKey, unknown>;
@@ -115,7 +115,7 @@ export class Call {
   /** Whether the call may use only its own key in this object. */
   isKeyed(raw: object): boolean {
     if (this.key === undefined) return false;
-    this.#keyedMaps ??= types.isMap(this.state) ? [this.state] : Object.values(this.state);
+    this.#keyedMaps ??= keyedMapsIn(this.state);
     return this.#keyedMaps.includes(raw);
   }
 }

@@ -3,9 +3,6 @@
 
 import { types } from 'node:util';
 import { isObject } from '../../base/plain-object.ts';
-import { isError } from '../commands/thrown.ts';
-import { protectors } from '../data/objects.ts';
-import { protectionOf } from '../data/rows.ts';
 import type { Collection, Fields } from './call.ts';
 import { put } from './undo-log.ts';
 
@@ -19,19 +16,15 @@ export function replaceCells(object: object, replace: Replace): boolean {
   if (Array.isArray(object)) return replaceItems(object, replace);
   if (prototype === Date.prototype || ArrayBuffer.isView(object)) return true;
   if (types.isMap(object) || types.isSet(object)) return replaceEntries(object, replace);
-  if (isError(object) && Object.hasOwn(object, 'cause'))
-    Reflect.set(object, 'cause', replace(object.cause));
+  // The `cause` of an error is not enumerable.
+  const cause = Object.getOwnPropertyDescriptor(object, 'cause');
+  if (cause?.enumerable === false && cause.writable)
+    Reflect.set(object, 'cause', replace(cause.value));
   // The key `__proto__` makes data the prototype of an object.
   const isOfClass = prototype === null || prototype.constructor?.prototype === prototype;
   const other = isOfClass ? prototype : (replace(prototype) as object);
   const hasPrototype = other === prototype || Reflect.setPrototypeOf(object, other);
   return replaceProperties(object, replace) && hasPrototype;
-}
-
-/** Freezes, seals or closes `copy` if that was done to `original`. */
-export function lockLike(original: object, copy: object): void {
-  const protection = protectionOf(original);
-  if (protection !== undefined) protectors[protection](copy);
 }
 
 function replaceProperties(object: object, replace: Replace): boolean {

@@ -2,8 +2,9 @@
 // view, and must not change the call's own objects, which the application still has.
 
 import { isObject } from '../../base/plain-object.ts';
+import { lockLike } from '../data/objects.ts';
 import { type Collection, call } from './call.ts';
-import { lockLike, replaceCells } from './cells.ts';
+import { replaceCells } from './cells.ts';
 import { presentContentsOf } from './entries.ts';
 import { kindOf, shallowCopyOf } from './kinds.ts';
 import { checkWhole } from './rules.ts';

@@ -4,8 +4,9 @@
 
 import { types } from 'node:util';
 import { isObject } from '../../base/plain-object.ts';
+import { lockLike } from '../data/objects.ts';
 import { type Collection, call, type Fields } from './call.ts';
-import { lockLike, type Replace, replaceCells } from './cells.ts';
+import { type Replace, replaceCells } from './cells.ts';
 import { kindOf, shallowCopyOf } from './kinds.ts';
 import { rawOf } from './views.ts';
 import { hashBytes, hashValue } from './write-hash.ts';

@@ -2,8 +2,8 @@
 // a whole, because its stored timers and messages must still find code that works. A loop gives it
 // the records of other keys, so this checks at the commit that it has changed none of them.
 
-import { types } from 'node:util';
 import { isObject } from '../../../base/plain-object.ts';
+import { keyedMapsIn } from '../../data/keyed-maps.ts';
 import type { Call } from '../call.ts';
 import { replaceCells } from '../cells.ts';
 import { isOwnKey, otherEntry } from '../rules.ts';
@@ -16,8 +16,7 @@ export function checkOtherEntries(call: Call): void {
   const written = new Set(all.filter((raw) => raw !== call.state && !call.isKeyed(raw)));
   if (written.size === 0) return;
   const seen = new Set<unknown>();
-  const maps: unknown[] = types.isMap(call.state) ? [call.state] : Object.values(call.state);
-  for (const map of maps.filter(types.isMap))
+  for (const map of keyedMapsIn(call.state))
     for (const [key, value] of map) {
       const pending: object[] = [];
       const visit = (cell: unknown): unknown => {
