@@ -2,6 +2,7 @@
 // due: timers to fire, or a switch (the migration to a later version). The leader then appends a
 // step, a log entry which every replica gives to `apply` like a command.
 
+import { MalformedBytesError } from '../base/bytes.ts';
 import {
   type Codec,
   choice,
@@ -85,8 +86,8 @@ export interface Agenda {
   /** Likewise, once it has applied the step `confine`. */
   readonly _isConfined?: boolean;
   /**
-   * Only a service of the application has it, if the step `transact` matters to it. `wanted`: the
-   * state's version needs the step. `later`: only a later version does.
+   * Only a service of the application has it. `wanted`: it needs the step `transact`. `later`: its
+   * version is plain, and so takes no steps, but a later one needs this one.
    */
   readonly _transactions?: 'inUse' | 'wanted' | 'later' | undefined;
   /** Only the workflows report this: the bytes that they can drop for a full memory, by rank. */
@@ -141,14 +142,35 @@ export type LeaderStep =
   | { readonly kind: 'guard' }
   | ConfineStep
   /**
-   * From now on, a command that fails changes nothing, and one with a key fails at other keys. A
-   * partition without a version first begins as by `journal`. 0.12.0 stops at this step.
+   * From now on, a command that fails changes nothing, and one with a key fails at other keys.
+   * Random numbers depend on the secret, and all failed timers are kept. A partition without a
+   * version begins as by `journal`. 0.12.0 stops at this step.
    */
-  | { readonly kind: 'transact'; readonly version: number }
+  | ({ readonly kind: 'transact' } & Beginning)
   /** Drops half of the data of this rank in `_sheddableBytes`, within `sheddingMs`. */
   | { readonly kind: 'shed'; readonly rank: number }
   /** A `fire` becomes this when some of its timers are skipped. See also `statementLimitStep`. */
   | { readonly kind: 'fireExcept'; readonly timers: readonly number[] };
+
+/** What a partition needs for the rules of `transact`. */
+export interface Beginning {
+  readonly version: number;
+  /** 32 random bytes in hexadecimal. A partition keeps its first ones. Never show them. */
+  readonly secret: string;
+}
+
+export function isSecret(value: unknown): value is string {
+  return typeof value === 'string' && /^[\da-f]{64}$/.test(value);
+}
+
+const secret: Codec<string> = {
+  write: text.write,
+  read(reader) {
+    const value = text.read(reader);
+    if (isSecret(value)) return value;
+    throw new MalformedBytesError('the secret of a service is not valid');
+  },
+};
 
 /** The keys that a partition owns. */
 export interface OwnKeys {
@@ -169,9 +191,8 @@ export interface InitialCopy {
  * only with the entries of these keys. One that is in `version` drops those of `copies` that still
  * have their digest. 0.12.0 stops at this step.
  */
-export interface ConfineStep {
+export interface ConfineStep extends Beginning {
   readonly kind: 'confine';
-  readonly version: number;
   readonly keys: OwnKeys;
   readonly copies: readonly InitialCopy[];
 }
@@ -239,10 +260,11 @@ export const serviceStepCodec: Codec<LeaderStep> = versioned(
     guard: {},
     confine: {
       version: whole,
+      secret,
       keys: record<OwnKeys>({ fromHash: whole, endHash: whole, keyRouting: choice(keyRoutings) }),
       copies: list(record<InitialCopy>({ id: text, digest: text }), copiesMax),
     },
-    transact: { version: whole },
+    transact: { version: whole, secret },
   }),
 );
 

@@ -1,5 +1,5 @@
-// The only sources of true randomness: the default seed of a node, and names that must be unique.
-// Everything else uses a seeded stream that can be repeated (`base/random.ts`).
+// The only sources of true randomness: the default seed of a node, names that must be unique, and
+// secrets. Everything else uses a seeded stream that can be repeated (`base/random.ts`).
 
 import { randomBytes, randomInt } from 'node:crypto';
 
@@ -11,4 +11,9 @@ export function drawSeed(): number {
 /** A unique name: 16 random bytes in hexadecimal. */
 export function drawNonce(): string {
   return randomBytes(16).toString('hex');
+}
+
+/** 32 random bytes in hexadecimal. */
+export function drawSecret(): string {
+  return randomBytes(32).toString('hex');
 }

@@ -286,9 +286,10 @@ export const mapDecoders: readonly Decoder[] = [
   described('map-command', mapCommandCodec, [...commands, ...machineCommands]),
   described('service-step', serviceStepCodec, [
     { kind: 'switch', version: 2 },
-    { kind: 'transact', version: 2 },
+    { kind: 'transact', version: 2, secret: '0'.repeat(64) },
     {
       kind: 'confine',
+      secret: '0'.repeat(64),
       version: 1,
       keys: { fromHash: 0, endHash: 2 ** 31, keyRouting: 'prefix' },
       copies: [{ id: 'sbank', digest: '0f' }],

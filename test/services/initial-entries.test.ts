@@ -426,7 +426,7 @@ test('a copy that changes after the leader has listed it is kept', async () => {
   const { machine, apply, step } = replicaOf(shop, { kind: 'begin', version: 1 });
   const copies = (await machine._foreignEntries?.(lower, 1)) ?? [];
   await apply(shop.encode({ name: 'setOther', input: [lowerTill, upperTill] }));
-  await step({ kind: 'confine', version: 1, keys: lowerKeys, copies });
+  await step({ kind: 'confine', secret: '0'.repeat(64), version: 1, keys: lowerKeys, copies });
   assert.deepEqual(
     machine.state.tills,
     stateOf(tills.filter((till) => lower.has(till))).tills.set(upperTill, 7),
@@ -497,12 +497,14 @@ test('the migration of either side in a merge brings no entry back', async () =>
   ] as const) {
     const target = replicaOf(second, {
       kind: 'confine',
+      secret: '0'.repeat(64),
       version: targetVersion,
       keys: lowerKeys,
       copies: [],
     });
     const source = replicaOf(second, {
       kind: 'confine',
+      secret: '0'.repeat(64),
       version: sourceVersion,
       keys: upperKeys,
       copies: [],

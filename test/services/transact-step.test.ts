@@ -44,6 +44,7 @@ const commands = {
   }),
 };
 const counts = defineMachine({ initial, keyed: true, commands });
+const secret = '0'.repeat(64);
 const held = { holdGeneration: 14 };
 const free = { holdGeneration: 15 };
 
@@ -152,14 +153,12 @@ test('a node without a replica knows that too (slow)', async () => {
   }
 });
 
-test('only a service that gains by the step gets it', async () => {
+test('every service of an application gets the step, unless it has only apply', async () => {
   const stageOf = async (service: Factory) => (await service().agenda?.())?._transactions;
-  for (const service of [counts, withKeys]) assert.equal(await stageOf(service), 'wanted');
-  for (const service of [withoutKeys, withCodec, plain, recipeMachine, workflowMachine])
+  for (const service of [counts, withKeys, withoutKeys, withCodec])
+    assert.equal(await stageOf(service), 'wanted');
+  for (const service of [plain, recipeMachine, workflowMachine])
     assert.equal(await stageOf(service as Factory), undefined);
-  await using cluster = await started(withCodec);
-  await write(cluster);
-  assert.deepEqual([kindsOn(cluster), await wayBack(cluster)], ['journal write', '14']);
 });
 
 for (const nodes of [1, 3])
@@ -214,51 +213,56 @@ test('a timer fires only after the step', async () => {
   assert.match(kindsOn(cluster), /^journal write \w+ transact fire$/);
 });
 
-for (const [name, previous] of Object.entries({ 'with apply': plain, 'with a codec': withCodec })) {
-  const next = defineMachine({ version: 2, previous: previous as never, initial, commands });
-  const nextAdding = next.encode({ name: 'add', input: 'k' });
-  const firstWrite = previous === plain ? plain.encode('k') : adding('k');
+test('a migration runs only after the step', async () => {
+  await using cluster = await started(counts, held);
+  await write(cluster);
+  await deploy(cluster, defineMachine({ version: 2, previous: counts, initial, commands }), free);
+  await cluster.run(20 * electionMs);
+  assert.equal(kindsOn(cluster), 'journal write transact switch');
+});
 
-  /** A cluster whose switch is committed, and takes long to apply. */
-  async function switching(hasThread = false): Promise<NodeCluster> {
-    const cluster = await started(previous);
-    await write(cluster, firstWrite);
-    let isSwitching = false;
-    await deploy(cluster, next, {
-      onStep({ kind }) {
-        isSwitching ||= kind === 'switch';
-        return kind === 'switch' ? sleep(cluster, 8 * electionMs) : undefined;
-      },
-      ...(hasThread && { onAgenda: () => sleep(cluster, 30) }),
-    });
-    await cluster.until(() => isSwitching, 'the switch is being applied');
-    return cluster;
-  }
+const afterPlain = defineMachine({ version: 2, previous: plain, initial, commands });
+const nextAdding = afterPlain.encode({ name: 'add', input: 'k' });
 
-  for (const hasThread of [false, true])
-    test(`after a version ${name}, no write passes between switch and step${hasThread ? ', in a thread' : ''}`, async () => {
-      await using cluster = await switching(hasThread);
-      await write(cluster, nextAdding);
-      assert.match(kindsOn(cluster), /write switch transact write$/);
-    });
-
-  test(`after a version ${name}, nor does one under a leader that has inherited the switch`, async () => {
-    await using cluster = await switching();
-    await cluster.run(20);
-    const leader = await cluster.leader();
-    await cluster.crash(leader);
-    const heir = await cluster.leader();
-    assert.doesNotMatch(kindsOn(cluster, heir), /switch/);
-    await write(cluster, nextAdding, heir);
-    assert.match(kindsOn(cluster, heir), /write switch transact write$/);
+/** A cluster whose switch is committed, and takes long to apply. */
+async function switching(hasThread = false): Promise<NodeCluster> {
+  const cluster = await started(plain);
+  await write(cluster, plain.encode('k'));
+  let isSwitching = false;
+  await deploy(cluster, afterPlain, {
+    onStep({ kind }) {
+      isSwitching ||= kind === 'switch';
+      return kind === 'switch' ? sleep(cluster, 8 * electionMs) : undefined;
+    },
+    ...(hasThread && { onAgenda: () => sleep(cluster, 30) }),
   });
+  await cluster.until(() => isSwitching, 'the switch is being applied');
+  return cluster;
 }
+
+for (const hasThread of [false, true])
+  test(`after a version with apply, no write passes between switch and step${hasThread ? ', in a thread' : ''}`, async () => {
+    await using cluster = await switching(hasThread);
+    await write(cluster, nextAdding);
+    assert.match(kindsOn(cluster), /write switch transact write$/);
+  });
+
+test('nor does one under a leader that has inherited the switch', async () => {
+  await using cluster = await switching();
+  await cluster.run(20);
+  const leader = await cluster.leader();
+  await cluster.crash(leader);
+  const heir = await cluster.leader();
+  assert.doesNotMatch(kindsOn(cluster, heir), /switch/);
+  await write(cluster, nextAdding, heir);
+  assert.match(kindsOn(cluster, heir), /write switch transact write$/);
+});
 
 test('a write that was queued with the switch follows the step', async () => {
   const migrate = (state: Counts): Counts => state;
-  const next = defineMachine({ version: 2, previous: withCodec, migrate, initial, commands });
-  await using cluster = await started(withCodec, {}, 1);
-  await write(cluster);
+  const next = defineMachine({ version: 2, previous: plain, migrate, initial, commands });
+  await using cluster = await started(plain, {}, 1);
+  await write(cluster, plain.encode('k'));
   const onDryRun = (): void => void submit(cluster, next.encode({ name: 'add', input: 'k' }));
   await deploy(cluster, next, { onDryRun });
   await cluster.run(10 * electionMs);
@@ -362,7 +366,7 @@ for (const [store, service] of Object.entries({ memory: counts, SQLite: withKeys
     async function after(kind?: 'journal' | 'transact'): Promise<Required<StateMachine>> {
       const { machine } = replicas.use(sqliteReplica(service as never));
       const place = { partitionId: 1, index: 1, term: 1, timestamp: 0, restored: false };
-      if (kind) await machine.apply([{ ...place, ...stepEntry({ kind, version: 1 }) }]);
+      if (kind) await machine.apply([{ ...place, ...stepEntry({ kind, version: 1, secret }) }]);
       return machine;
     }
     const has = async (machine: Required<StateMachine>) =>
@@ -389,7 +393,7 @@ for (const [store, service] of Object.entries({ memory: counts, SQLite: withKeys
 test('a replica with the code of a first version with apply begins as its leader does', async () => {
   const machine = defineMachine({ version: 2, previous: plain, initial, commands })();
   const place = { partitionId: 1, index: 1, term: 1, timestamp: 0, restored: false };
-  await machine.apply([{ ...place, ...stepEntry({ kind: 'transact', version: 2 }) }]);
+  await machine.apply([{ ...place, ...stepEntry({ kind: 'transact', version: 2, secret }) }]);
   const { version, _transactions } = (await machine.agenda?.()) ?? {};
   assert.deepEqual([version, _transactions], [2, 'inUse']);
 });

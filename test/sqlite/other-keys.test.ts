@@ -129,7 +129,7 @@ test('a command that shares a commit with the step can undo a part while it iter
   for (const isNew of [true, false]) {
     await using replica = sqliteReplica(linked);
     if (!isNew) await withAccounts(replica);
-    const data = encode(serviceStepCodec, { kind: 'transact', version: 1 });
+    const data = encode(serviceStepCodec, { kind: 'transact', version: 1, secret: '0'.repeat(64) });
     const step = { ...replica.entry(() => {}), type: serviceStepType, data };
     const outcomes = await replica.machine.apply([step, replica.entry(countOrders, 'a')]);
     assert.equal(resultOf(outcomes?.[1]), 3);

@@ -105,7 +105,7 @@ export function sqliteReplica(
       apply(
         next({
           type: serviceStepType,
-          data: encode(serviceStepCodec, { kind: 'transact', version: 1 }),
+          data: encode(serviceStepCodec, { kind: 'transact', version: 1, secret: '0'.repeat(64) }),
         }),
       ),
     digest: async () =>

@@ -14,7 +14,7 @@ import { blockingConsumerOf, isSweepWanted, journalBoundsOf } from './journal.ts
 import { isJournalUpgraded } from './journal-watermarks.ts';
 import { isBlockedByOutbox } from './messages/outgoing-messages.ts';
 import { sheddableBytesOf } from './shedding.ts';
-import { canSplit, storageOf } from './store.ts';
+import { canSplit } from './store.ts';
 import { findVersion, type Version, type Versions, versionsBetween } from './versions.ts';
 
 export function agendaOf(replica: Replica): Agenda {
@@ -79,18 +79,9 @@ export function agendaOf(replica: Replica): Agenda {
 
 function transactionStage({ store, versions }: Replica, version: Version): Agenda['_transactions'] {
   if (store.header.hasTransactions) return 'inUse';
-  const { builds, newest } = versions;
-  if (isOfLibrary(newest.definition)) return undefined;
-  if (gainsByTransactions(version)) return 'wanted';
-  const isGainingLater = (each: Version): boolean =>
-    each.number > store.header.version && gainsByTransactions(each);
-  return (builds ? [newest] : versions.all).some(isGainingLater) ? 'later' : undefined;
-}
-
-/** Other versions get no step `transact`, because it rules out a downgrade. */
-function gainsByTransactions({ definition }: Version): boolean {
-  if (definition.commands === undefined) return false;
-  return storageOf(definition)?.canSplit ?? definition.stateCodec === undefined;
+  const { newest } = versions;
+  if (isOfLibrary(newest.definition) || newest.isPlain) return undefined;
+  return version.isPlain ? 'later' : 'wanted';
 }
 
 function hasFailedTimers({ store }: Replica): boolean {

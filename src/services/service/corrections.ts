@@ -27,7 +27,7 @@ export function applyRowChanges(
   try {
     if (store.changeRows === undefined) throw new Error('the service has no tables');
     // The time and the random numbers that the statements may use, which are equal on all replicas.
-    const sources = new Context(invocation);
+    const sources = new Context(invocation, store.header);
     if (name === importCall) importRows(store, payload, sources);
     else store.changeRows(parseRowChanges(payload), sources);
     noteChangeOfAnyKey(instance);

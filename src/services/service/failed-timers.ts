@@ -64,7 +64,7 @@ export function beginKeeping({ header }: ServiceStore, kind: KeepingKind | undef
   if (kind === 'orderFailedTimers') header.ordersFailedTimers = true;
 }
 
-/** Puts a timer that has thrown back into its table, if there is room. */
+/** Puts a timer that has thrown back into its table. @returns whether it has */
 function tryKeepTimer(
   { store: { header, timers }, failedTimers }: TimerHost,
   { version, entry, ordinal, timeMs }: Invocation,
@@ -73,7 +73,8 @@ function tryKeepTimer(
   // Format 1 of the header drops the timer, and format 2 keeps it without its `dueMs`.
   if (!header.keepsFailedTimers) return false;
   const failures = timers.failures();
-  if (failures.bytes >= journalBoundsOf(version).bytesMax) return false;
+  // A failed timer takes the room that it had while pending, so only earlier entries have a limit.
+  if (!header.hasTransactions && failures.bytes >= journalBoundsOf(version).bytesMax) return false;
   // Retries in the log name this id. A recovery may replay them under another partition id.
   const hash = createHash('sha256').update(JSON.stringify([key, id, entry.timestamp, ordinal]));
   const failureId = `timer-${hash.digest('hex').slice(0, 16)}`;

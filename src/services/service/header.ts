@@ -6,7 +6,7 @@ import { MalformedBytesError } from '../../base/bytes.ts';
 import { advanceTime, type LogTime, lastStampMs } from '../../base/log-time.ts';
 import { keyRoutings } from '../../base/node-limits.ts';
 import type { Timestamp } from '../../ports/clock.ts';
-import type { OwnKeys } from '../../ports/service-steps.ts';
+import { isSecret, type OwnKeys } from '../../ports/service-steps.ts';
 import type { KeyRange } from '../../ports/state-machine.ts';
 import type { LogIndex } from '../../raft/types.ts';
 import { timestampWallMs } from '../../time/timestamp.ts';
@@ -49,6 +49,8 @@ export interface Header extends LogTime {
    * of other keys, as up to format 6 and in 0.12.0.
    */
   hasTransactions?: true;
+  /** Comes with that, and makes the random numbers of commands unpredictable. Never show it. */
+  secret?: string;
   /** The version that ran before that, whose keyed commands may still loop over all keys. */
   loopingVersion?: number;
   /**
@@ -132,6 +134,7 @@ export function mergedHeader(
   const ordersFailedTimers = target.ordersFailedTimers ?? source.ordersFailedTimers;
   const guardsConsumers = target.guardsConsumers ?? source.guardsConsumers;
   const hasTransactions = target.hasTransactions ?? source.hasTransactions;
+  const secret = target.secret ?? source.secret;
   const loopingVersion = Math.max(loopingVersionOf(target), loopingVersionOf(source));
   const keys = target.keys && {
     ...target.keys,
@@ -151,6 +154,7 @@ export function mergedHeader(
       ...(guardsConsumers && { guardsConsumers }),
       ...(keys && { keys }),
       ...(hasTransactions && { hasTransactions }),
+      ...(secret !== undefined && { secret }),
       ...(hasTransactions && loopingVersion > 0 && { loopingVersion }),
     },
     delaysMs: [time.timeMs - targetTime.timeMs, time.timeMs - sourceTime.timeMs],
@@ -180,6 +184,7 @@ export function checkedHeader(value: unknown): Header {
     (header.messages === undefined || isMessageMarks(header.messages)) &&
     (header.imports === undefined || isImportMarks(header.imports)) &&
     (header.keys === undefined || isOwnKeys(header.keys)) &&
+    (header.secret === undefined || isSecret(header.secret)) &&
     [header?.version, header?.timeMs, header?.leadMs].every(Number.isSafeInteger)
   )
     return header;

@@ -98,7 +98,7 @@ class Trial {
   }
 
   async run(): Promise<void> {
-    const data = encode(serviceStepCodec, { kind: 'transact', version: 1 });
+    const data = encode(serviceStepCodec, { kind: 'transact', version: 1, secret: '0'.repeat(64) });
     for (const replica of [this.#steady, this.#restarting])
       await this.#apply(replica, { type: serviceStepType, data });
     for (let count = 0; count < commandsPerSeed; count++) {

@@ -25,7 +25,7 @@ type Script<State> = (state: State, context: CommandContext) => unknown;
 function replicaOf<State extends object>(
   initial: () => State,
   options: object = {},
-  first: LeaderStep = { kind: 'transact', version: 1 },
+  first: LeaderStep = { kind: 'transact', version: 1, secret: '0'.repeat(64) },
 ) {
   let script: Script<State>;
   const key = (): string => 'ada';
@@ -158,7 +158,7 @@ test('an entry from before the step keeps the changes of a refused command', () 
   const pushing: Script<Everything> = ({ list }, { refuse }) => refuse(`${list.push(0)}`);
   assert.throws(() => replica.run(pushing));
   assert.equal(replica.store.changeSum, 0);
-  replica.step({ kind: 'transact', version: 1 });
+  replica.step({ kind: 'transact', version: 1, secret: '0'.repeat(64) });
   assert.throws(() => replica.run(pushing));
   assert.deepEqual(replica.state.list, [3, 1, 2, 0]);
 });
@@ -245,7 +245,7 @@ test('a version from before the step may loop over all keys, but not change them
       { keyed: true, ...options },
       { kind: 'journal', version: 1 },
     );
-    replica.step({ kind: 'transact', version: 1 });
+    replica.step({ kind: 'transact', version: 1, secret: '0'.repeat(64) });
     return replica;
   };
   const replica = replicaAt({});
@@ -265,7 +265,7 @@ test('a version from before the step may loop over all keys, but not change them
 
   const later = replicaAt(next);
   later.step({ kind: 'switch', version: 2 });
-  later.step({ kind: 'transact', version: 2 });
+  later.step({ kind: 'transact', version: 2, secret: '0'.repeat(64) });
   assert.throws(() => later.run(own), /loops over a Map/);
 });
 

@@ -22,8 +22,7 @@ export async function dryRunInProcess(
 ): Promise<void> {
   const { database } = job;
   // The seed decides `'now'` and `random()`. A dry run has no log entry, so it gets a dummy.
-  const entry = { partitionId: 0, index: 0, term: 0, timestamp: 0 };
-  const seed = { entry, timeMs: database.own.summary.header.timeMs };
+  const seed = { seed: '', timeMs: database.own.summary.header.timeMs };
   if (!isLast && database.log.hasSpaceForCopies() && (await tryOnCopy(job, checks, seed))) return;
   // `log` is SQLite's write-ahead log. If the dry run fills the disk, the checkpoint that frees its
   // space must have little to copy.

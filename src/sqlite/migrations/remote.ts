@@ -5,7 +5,6 @@
 
 import { failedAfter, noteFile, prefixWithFile } from '../../base/migration-files.ts';
 import type { Timer } from '../../ports/clock.ts';
-import type { CommandEntry } from '../../services/definition.ts';
 import { systemClock } from '../../time/system-clock.ts';
 import { sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
 import { migrationProgram } from '../generated/programs.ts';
@@ -33,7 +32,8 @@ export const remoteLimits = {
 
 /** What determines `'now'` and `random()` in a migration. */
 export interface MigrationSeed {
-  readonly entry: CommandEntry;
+  /** See `seedOf`. */
+  readonly seed: string;
   readonly timeMs: number;
 }
 
@@ -56,8 +56,7 @@ export class RemoteConnection {
   }
 
   /** Foreign keys are off, so that a table can be rebuilt. */
-  async open(path: string, { entry, timeMs }: MigrationSeed, readOnly = false): Promise<void> {
-    const seed = [entry.partitionId, entry.index, entry.timestamp, 0];
+  async open(path: string, { seed, timeMs }: MigrationSeed, readOnly = false): Promise<void> {
     await this.#ask({ kind: 'open', path, readOnly, timeMs, seed });
     const directory = temporaryDirectoryOf(path) ?? process.env.SQLITE_TMPDIR ?? '';
     await this.exec([

@@ -13,6 +13,7 @@
 import { assert, must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import type { CommittedEntry } from '../../ports/state-machine.ts';
+import { seedOf } from '../../services/service/context.ts';
 import type { Sources, Timer, TimerTable } from '../../services/service/store.ts';
 import { migrateTimers } from '../../services/service/timer-migration.ts';
 import { noteSums, unwatch, watch } from '../digest.ts';
@@ -60,7 +61,8 @@ export function switchRemotely(job: Job, switchEntry: SwitchEntry): Promise<void
   // while the child process writes.
   return log.runExternalWrite(async () => {
     const rehearsal = runRehearsal(job, switchEntry);
-    const seed = { entry: switchEntry.entry, timeMs: rehearsal.timeMs };
+    const { secret } = rehearsal.summary.header;
+    const seed = { seed: seedOf(switchEntry.entry, 0, secret), timeMs: rehearsal.timeMs };
     // Remove the triggers that hash changes (`digest.ts`) now. That would be impossible once the
     // process has dropped their table.
     unwatch(connection, own.summary);

@@ -13,7 +13,7 @@ interface Opening {
   readonly path: string;
   readonly readOnly: boolean;
   readonly timeMs: number;
-  readonly seed: readonly number[];
+  readonly seed: string;
 }
 
 let database: DatabaseSync;
@@ -25,7 +25,7 @@ const requests = {
     // These are the numbers that the `Context` of the entry would draw.
     let drawCount = 0;
     const random = (): number => {
-      const hash = createHash('sha256').update([...seed, drawCount++].join());
+      const hash = createHash('sha256').update(`${seed},${drawCount++}`);
       return Number(hash.digest().readBigUInt64BE() >> 11n) / 2 ** 53;
     };
     database = new DatabaseSync(path, { readOnly });

@@ -26,7 +26,8 @@ const copiesMax = 50;
 export function firstSteps(definition: AnyDefinition): ProposalInput[] {
   const { isPlain, number: version } = versionsOf(definition).newest;
   if (isPlain) return [];
-  return [{ type: serviceStepType, data: encode(serviceStepCodec, { kind: 'transact', version }) }];
+  const data = encode(serviceStepCodec, { kind: 'transact', version, secret: '0'.repeat(64) });
+  return [{ type: serviceStepType, data }];
 }
 
 /** The entries of the commands, and after them those that fire the timers, each at its time. */

@@ -15,7 +15,7 @@ import {
 import { type ForeignEntries, findForeignEntries } from '../../ranges/foreign-entries.ts';
 import type { Replicas } from '../../state/context.ts';
 import type { Partition } from '../../state/partition.ts';
-import { mayAppendSteps, noteStepFailed, submitStep } from './steps.ts';
+import { mayAppendSteps, newSecret, noteStepFailed, submitStep } from './steps.ts';
 
 /**
  * Gives a partition its first version, if that has entries outside the partition's range.
@@ -102,5 +102,6 @@ export async function submitConfine(
   const { fromHash, endHash } = range;
   const keys = { fromHash, endHash, keyRouting: replicas.cluster.map.keyRouting };
   const copies = listed.map(({ id, digest }) => ({ id, digest }));
-  await submitStep(replicas, partition, { kind: 'confine', version, keys, copies });
+  const secret = newSecret(replicas, partition);
+  await submitStep(replicas, partition, { kind: 'confine', version, secret, keys, copies });
 }

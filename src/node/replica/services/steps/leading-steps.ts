@@ -4,8 +4,8 @@
 // - The limit says how much memory one SQL statement of a command may hold, so that all replicas
 //   fail the same commands (`sqlite/statement-memory.ts`). The leader takes it from its own heap.
 //   It ends with the term, because the next leader may have another heap.
-// - `transact` makes commands transactions, once the cluster's generation allows that. A new
-//   partition begins with it (`version-switch.ts`).
+// - `transact` makes commands transactions and brings the secret of their random numbers, once the
+//   cluster's generation allows that. A new partition begins with it (`version-switch.ts`).
 
 import { type LeaderStep, statementLimitStep } from '../../../../ports/service-steps.ts';
 import { founderUnheard } from '../../proposals/errors.ts';
@@ -18,7 +18,7 @@ import {
 import type { Replicas } from '../../state/context.ts';
 import type { Partition } from '../../state/partition.ts';
 import type { Proposal } from '../../state/proposals.ts';
-import { dueKeeping, mayAppendSteps, noteStepFailed, submitStep } from './steps.ts';
+import { dueKeeping, mayAppendSteps, newSecret, noteStepFailed, submitStep } from './steps.ts';
 
 /** Whether the proposal is a write, before which `submitLimit` must be called. */
 export function awaitsLimit(replicas: Replicas, partition: Partition, proposal: Proposal): boolean {
@@ -75,8 +75,10 @@ export function trySubmitTransact(replicas: Replicas, partition: Partition): boo
   const [first] = proposals.queue;
   if (versionState === undefined || first === undefined || !runsCommands(first)) return false;
   if (!isAtVersion(partition, keyRange.applied.version)) return false;
-  submitStep(replicas, partition, { kind: 'transact', version: versionState.facts.version }).catch(
-    (error: unknown) => noteStepFailed(replicas, partition, error),
+  const { version } = versionState.facts;
+  const secret = newSecret(replicas, partition);
+  submitStep(replicas, partition, { kind: 'transact', version, secret }).catch((error: unknown) =>
+    noteStepFailed(replicas, partition, error),
   );
   return true;
 }
