@@ -14,7 +14,7 @@ import { UntypedKommanderError } from '../base/errors.ts';
 import { platformName } from '../ports/runtime.ts';
 import type { LogIndex, Term } from '../raft/types.ts';
 import { jsonIn } from '../services/data/json-codec.ts';
-import { FailureIndex } from '../services/service/failure-index.ts';
+import { FailureIndex, type Failures } from '../services/service/failure-index.ts';
 import {
   checkedHeader,
   firstHeader,
@@ -25,6 +25,7 @@ import {
 import { neverMs, type Timer, type TimerTable } from '../services/service/store.ts';
 import { computedIndexes, rebuildIndex, sqliteVersion, usesCLibrary } from './computed-indexes.ts';
 import type { Connection } from './connection.ts';
+import { failureLimits, StoredFailures } from './failed-timers.ts';
 import { SqliteJournal } from './journal-table.ts';
 import type { Table } from './schema.ts';
 
@@ -129,7 +130,7 @@ export class OwnTables {
   /** Kept up to date once somebody has asked, because SQLite reads all rows to count them. */
   #timerCount: number | undefined;
   /** Likewise. */
-  #failures: FailureIndex | undefined;
+  #failures: FailureIndex | StoredFailures | undefined;
 
   /**
    * Creates the tables in an empty database. In one that another SQLite may have written, it builds
@@ -289,6 +290,33 @@ export class OwnTables {
     return found;
   }
 
+  /** Call it between two entries. @returns whether it has changed the schema */
+  indexFailures(): boolean {
+    const failures = this.#foundFailures();
+    return failures instanceof StoredFailures && failures.makeIndexes();
+  }
+
+  #foundFailures(): FailureIndex | StoredFailures {
+    const connection = this.#connection;
+    if (this.#failures === undefined) {
+      const failures = new FailureIndex();
+      // The node still asks for the agenda of a replica that has stopped.
+      if (connection.failure !== undefined) return failures;
+      const sql = `SELECT json FROM _kommander_timers WHERE due_ms = ${neverMs}`;
+      for (const row of connection.prepareInternal(sql).iterate()) {
+        failures.add(JSON.parse(row.json as string) as Timer);
+        if (this.#outgrowsHeap(failures)) break;
+      }
+      this.#failures = failures;
+    }
+    if (this.#outgrowsHeap(this.#failures)) this.#failures = new StoredFailures(connection);
+    return this.#failures;
+  }
+
+  #outgrowsHeap({ bytes = 0 }: Failures): boolean {
+    return bytes > failureLimits.heapBytesMax && this.summary.header.hasTransactions === true;
+  }
+
   #timerTable(): TimerTable {
     const connection = this.#connection;
     const get: TimerTable['get'] = (key, id) => {
@@ -298,17 +326,7 @@ export class OwnTables {
     };
     return {
       get,
-      failures: () => {
-        if (this.#failures !== undefined) return this.#failures;
-        const failures = new FailureIndex();
-        // The node still asks for the agenda of a replica that has stopped.
-        if (connection.failure !== undefined) return failures;
-        const sql = `SELECT json FROM _kommander_timers WHERE due_ms = ${neverMs}`;
-        for (const row of connection.prepareInternal(sql).all())
-          failures.add(JSON.parse(row.json as string) as Timer);
-        this.#failures = failures;
-        return failures;
-      },
+      failures: () => this.#foundFailures(),
       set: (timer) => {
         if (this.#failures?.count) this.#failures.delete(get(timer.key, timer.id));
         this.#failures?.add(timer);

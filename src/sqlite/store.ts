@@ -360,7 +360,9 @@ export class SqliteStore implements ServiceStore {
     this.#isRerun = isRepeated;
     this.#areForeignKeysOff = false;
     own.settledIndex = this.#settledIndex;
-    const { hasTransactions } = own.summary.header;
+    const { hasTransactions, keepsFailedTimers } = own.summary.header;
+    // During a switch by another process, a commit here would overwrite the summary of that.
+    if (keepsFailedTimers && !this.#migrator.migrationStub) open.indexFailures(database);
     const outcome = outcomeOf(entry, isRepeated);
     // After an error, SQLite may have ended the transaction. A further write would then autocommit.
     connection.check();

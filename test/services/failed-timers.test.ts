@@ -13,10 +13,15 @@ import {
   statementLimitStep,
 } from '../../src/ports/service-steps.ts';
 import type { ProposalInput, StateMachine } from '../../src/ports/state-machine.ts';
-import { retriedCountMax, timerLogLimits } from '../../src/services/service/failed-timers.ts';
+import {
+  errorLimits,
+  retriedCountMax,
+  timerLogLimits,
+} from '../../src/services/service/failed-timers.ts';
 import { callType, encodeCall, encodeRequest } from '../../src/services/service/formats.ts';
 import type { JournalRecord } from '../../src/services/service/store.ts';
 import { dataCodec } from '../../src/services/table/data-codec.ts';
+import { failureLimits, StoredFailures } from '../../src/sqlite/failed-timers.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
 import { timestampAt } from '../../src/time/timestamp.ts';
 import { opened } from '../support/backups.ts';
@@ -94,8 +99,9 @@ for (const [kind, initial] of Object.entries(states)) {
     journal: { keptBytes: 1_024, bytesMax: 1_024 },
   });
 
-  test(`the failed timers in ${kind} have a bound, which refuses no command`, async () => {
-    await using cluster = await opened({ nodes: 1, settings: { stateMachine: first } });
+  test(`the failed timers in ${kind} have a bound only before the step transact`, async () => {
+    const settings = { stateMachine: first, holdGeneration: 14 };
+    await using cluster = await opened({ nodes: 1, settings });
     const listedAfter = async (ids: string) => {
       for (const id of ids) {
         await cluster.drive(cluster.node('a').service(first).set(id));
@@ -111,6 +117,9 @@ for (const [kind, initial] of Object.entries(states)) {
     assert.match(JSON.stringify(await cluster.drive(node.explain())), /no room to keep more/);
     await cluster.drive(node.removeFailedMessage(first, oldest?.id ?? ''));
     assert.equal(await idsAfter('gh'), 'cdag');
+    const upgraded = await cluster.restart('a', { holdGeneration: 15 });
+    assert.equal(await idsAfter('ijk'), 'cdagijk');
+    assert.doesNotMatch(JSON.stringify(await cluster.drive(upgraded.explain())), /no room/);
   });
 
   test(`failed timers in ${kind} are migrated, and hold up no switch`, async () => {
@@ -273,9 +282,51 @@ function club(isInSqlite: boolean) {
   return { world, machine };
 }
 
-for (const kind of Object.keys(states)) {
-  test(`all timers in ${kind} are retried once, in bounded steps and in the order of their times (slow)`, async () => {
-    const { world, machine } = club(kind === 'SQLite');
+test('a replica remembers a bounded number of errors', async (t) => {
+  t.mock.property(errorLimits, 'countMax', 2);
+  await using cluster = await opened({ nodes: 1, settings: { stateMachine: sweeper } });
+  await cluster.drive(cluster.node('a').service(sweeper).plan(['a', 'b', 'c']));
+  await cluster.run(100);
+  const listed = await cluster.drive(cluster.node('a').failedMessages(sweeper));
+  assert.deepEqual(
+    listed.map(({ error }) => error),
+    ['Error: a', 'Error: b', undefined],
+  );
+});
+
+test('SQLite indexes very many failed timers itself, also after a split and a merge', async (t) => {
+  t.mock.property(failureLimits, 'heapBytesMax', 3_000);
+  const indexing = t.mock.method(StoredFailures.prototype, 'makeIndexes');
+  const indexedCount = () => indexing.mock.calls.filter(({ result }) => result).length;
+  const { world, machine } = club(true);
+  await using cluster = await opened({ nodes: 1, settings: { stateMachine: machine } });
+  const node = cluster.node('a');
+  const fail = async (keys: string, count: number) => {
+    for (const key of keys) await cluster.drive(node.service(machine).plan([key, count]));
+    await cluster.run(500);
+    return await cluster.drive(node.failedMessages(machine, { limit: 1_000 }));
+  };
+  assert.deepEqual([(await fail('a', 5)).length, indexedCount()], [5, 0]);
+  const listed = await fail('abcdefgh', 20);
+  assert.deepEqual([listed.length, indexedCount()], [160, 1]);
+  const { partitionId } = await cluster.drive(node.splitPartition(machine));
+  assert.deepEqual(
+    (await fail('', 0)).map(({ id }) => id).sort(),
+    listed.map(({ id }) => id).sort(),
+  );
+  assert.equal(await cluster.drive(node.removeFailedMessage(machine, listed[0]?.id ?? '')), true);
+  await cluster.drive(node.mergePartitions(1, partitionId));
+  assert.match(JSON.stringify(await cluster.drive(node.explain())), /159 kept/);
+  world.isBroken = false;
+  await cluster.drive(retryAllTimers(node, machine));
+  assert.deepEqual(await fail('', 0), []);
+  assert.equal(Object.values(world.rung).flat().length, 159);
+});
+
+for (const kind of [...Object.keys(states), 'indexes of SQLite'])
+  test(`all timers in ${kind} are retried once, in bounded steps and in the order of their times (slow)`, async (t) => {
+    if (!(kind in states)) t.mock.property(failureLimits, 'heapBytesMax', 3_000);
+    const { world, machine } = club(kind !== 'memory');
     await using cluster = await opened({ nodes: 1, settings: { stateMachine: machine } });
     let node = cluster.node('a');
     for (const key of 'abcde') await cluster.drive(node.service(machine).plan([key, 300]));
@@ -304,6 +355,7 @@ for (const kind of Object.keys(states)) {
     for (const key of 'abcde') assert.deepEqual(world.rung[key], [...Array(300).keys()]);
   });
 
+for (const kind of Object.keys(states)) {
   test(`timers in ${kind} that were kept without an order keep their ids, and the order of their failures (slow)`, async (t) => {
     const { world, machine } = club(kind === 'SQLite');
     await using cluster = nodeCluster({ nodes: 1, settings: { stateMachine: machine } });

@@ -216,7 +216,11 @@ test('a timer fires only after the step', async () => {
 test('a migration runs only after the step', async () => {
   await using cluster = await started(counts, held);
   await write(cluster);
-  await deploy(cluster, defineMachine({ version: 2, previous: counts, initial, commands }), free);
+  await deploy(
+    cluster,
+    defineMachine({ version: 2, previous: counts, initial, keyed: true, commands }),
+    free,
+  );
   await cluster.run(20 * electionMs);
   assert.equal(kindsOn(cluster), 'journal write transact switch');
 });

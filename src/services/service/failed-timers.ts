@@ -15,6 +15,7 @@ import { comparePlaces, type IndexedFailure, type TimerPlace } from './failure-i
 import { journalBoundsOf } from './journal.ts';
 import { failedName } from './message-formats.ts';
 import { type JournalRecord, neverMs, type ServiceStore, type Timer } from './store.ts';
+import type { Version } from './versions.ts';
 
 /**
  * Thousands of timers may fail alike. So in one period a replica logs each distinct failure once,
@@ -30,8 +31,8 @@ export const timerLogLimits = {
 
 /** The most timers that one entry retries. */
 export const retriedCountMax = 1_000;
-/** The bytes that a replica remembers of each error. */
-const errorBytesMax = 256;
+/** How many errors a replica remembers, and how much of each. */
+export const errorLimits = { countMax: 65_536, bytesMax: 256 };
 
 /** The last timer that has thrown in one replica. */
 export interface FailedTimer {
@@ -64,17 +65,21 @@ export function beginKeeping({ header }: ServiceStore, kind: KeepingKind | undef
   if (kind === 'orderFailedTimers') header.ordersFailedTimers = true;
 }
 
+/** A failed timer takes the room that it had while pending. Only earlier entries have a limit. */
+export function dropsFailedTimers({ header, timers }: ServiceStore, version: Version): boolean {
+  if (header.hasTransactions) return false;
+  return (timers.failures().bytes ?? 0) >= journalBoundsOf(version).bytesMax;
+}
+
 /** Puts a timer that has thrown back into its table. @returns whether it has */
 function tryKeepTimer(
-  { store: { header, timers }, failedTimers }: TimerHost,
+  { store, failedTimers }: TimerHost,
   { version, entry, ordinal, timeMs }: Invocation,
   { key, id, dueMs, command, input, message }: Timer & { readonly message: string },
 ): boolean {
+  const { header, timers } = store;
   // Format 1 of the header drops the timer, and format 2 keeps it without its `dueMs`.
-  if (!header.keepsFailedTimers) return false;
-  const failures = timers.failures();
-  // A failed timer takes the room that it had while pending, so only earlier entries have a limit.
-  if (!header.hasTransactions && failures.bytes >= journalBoundsOf(version).bytesMax) return false;
+  if (!header.keepsFailedTimers || dropsFailedTimers(store, version)) return false;
   // Retries in the log name this id. A recovery may replay them under another partition id.
   const hash = createHash('sha256').update(JSON.stringify([key, id, entry.timestamp, ordinal]));
   const failureId = `timer-${hash.digest('hex').slice(0, 16)}`;
@@ -83,7 +88,9 @@ function tryKeepTimer(
   failedTimers.errors ??= new Map();
   const { errors } = failedTimers;
   // A slice would keep the whole text in memory.
-  errors.set(failureId, Buffer.from(message).toString('utf8', 0, errorBytesMax));
+  if (errors.size < errorLimits.countMax)
+    errors.set(failureId, Buffer.from(message).toString('utf8', 0, errorLimits.bytesMax));
+  const failures = timers.failures();
   if (errors.size > 2 * failures.count)
     for (const each of errors.keys()) if (failures.get(each) === undefined) errors.delete(each);
   return true;
@@ -137,7 +144,7 @@ export function failuresAfter(
     readonly limit: number;
   };
   const found: IndexedFailure[] = [];
-  for (const each of timers.failures().oldest('due')) {
+  for (const each of timers.failures().oldest('due', after?.dueMs)) {
     if (!header.ordersFailedTimers) return undefined;
     if (after && comparePlaces(each, after) <= 0) continue;
     if (found.push(each) >= limit || found.length === retriedCountMax) break;

@@ -34,8 +34,24 @@ export function comparePlaces(one: TimerPlace, other: TimerPlace): number {
   return Number(one.id > other.id) - Number(one.id < other.id);
 }
 
-export class FailureIndex {
-  /** Replays depend on this size. */
+export function indexedFailure({ key, id, failure }: Required<IndexedTimer>): IndexedFailure {
+  return { dueMs: failure.dueMs ?? failure.timeMs, key, id, failure };
+}
+
+/** The failed timers of a table. */
+export interface Failures {
+  readonly count: number;
+  /** Entries before the step `transact` depend on this size. After it, a table need not know it. */
+  readonly bytes: number | undefined;
+  get(failureId: string): IndexedFailure | undefined;
+  /**
+   * The oldest first, by the time at which they were due or have failed.
+   * @param fromMs those before this time may be left out
+   */
+  oldest(order: 'due' | 'failed', fromMs?: number): Iterable<IndexedFailure>;
+}
+
+export class FailureIndex implements Failures {
   bytes = 0;
   readonly #byId = new Map<string, IndexedFailure>();
   /** Descending, and made on demand. They may still have timers that were deleted since. */
@@ -47,10 +63,10 @@ export class FailureIndex {
 
   /** Ignores a timer that has not failed, as `delete` does. */
   add(timer: IndexedTimer): void {
-    const { key, id, failure } = timer;
+    const { failure } = timer;
     if (failure === undefined) return;
     assert(!this.#byId.has(failure.id), 'a failure belongs to one timer');
-    this.#byId.set(failure.id, { dueMs: failure.dueMs ?? failure.timeMs, key, id, failure });
+    this.#byId.set(failure.id, indexedFailure({ ...timer, failure }));
     this.bytes += bytesOf(timer);
     this.#sorted = {};
   }
@@ -65,7 +81,6 @@ export class FailureIndex {
     return this.#byId.get(failureId);
   }
 
-  /** The oldest first, by the time at which they were due or have failed. */
   *oldest(order: 'due' | 'failed'): Iterable<IndexedFailure> {
     this.#sorted[order] ??= [...this.#byId.values()].sort(
       (one, other) =>

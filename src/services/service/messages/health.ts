@@ -6,7 +6,7 @@ import { thresholds } from '../../../base/thresholds.ts';
 import { durationText } from '../../../base/wording.ts';
 import type { AnyDefinition } from '../../definition.ts';
 import type { Health, MachineFinding } from '../../health.ts';
-import { journalBoundsOf } from '../journal.ts';
+import { dropsFailedTimers } from '../failed-timers.ts';
 import { failedName, lostInRecovery, type Message } from '../message-formats.ts';
 import type { Version } from '../versions.ts';
 import { type OutboxSource, serviceNamed } from './outbox.ts';
@@ -60,7 +60,7 @@ export function withMessageHealth(
       evidence: [`${failedCount} kept`],
       nextStep: `\`kommander messages list ${name}\` lists them, and the log event message-failed has the error of a command that threw. Correct the cause and retry them, or remove them. Those with the code ${lostInRecovery} have no cause to correct, but a retry also repeats the messages that they had sent: see the plan of the recovery.`,
     });
-  const isFull = timers.bytes >= journalBoundsOf(version).bytesMax;
+  const isFull = dropsFailedTimers(store, version);
   if (timers.count > 0)
     findings.push({
       cause: 'messages-failed',
