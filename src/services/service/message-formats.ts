@@ -44,10 +44,7 @@ export const messageLimits = {
  */
 export const tooEarly = '_TOO_EARLY';
 
-/**
- * The refusal of a message whose schema would convert a value that the sender's schema has
- * converted already.
- */
+/** The refusal of a message whose schema would change its own result (`conversions.ts`). */
 export const convertedTwice = 'CONVERTED_TWICE';
 
 /** The error code of a message whose delivery may have been lost in `kommander recover`. */

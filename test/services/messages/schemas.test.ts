@@ -12,10 +12,8 @@ import {
   type Schema,
   type StateMachine,
 } from '../../../src/index.ts';
-import { JournalList } from '../../../src/services/memory/journal-list.ts';
 import { messageLimits } from '../../../src/services/service/message-formats.ts';
-import { Origins, originLimits } from '../../../src/services/service/messages/origins.ts';
-import { versionsOf } from '../../../src/services/service/versions.ts';
+import { defineWorkflow, openWorkflows, workflowMachine } from '../../../src/workflows/index.ts';
 import { testCluster } from '../../support/seeded-cluster.ts';
 
 type Run = (state: { notes: unknown[] }, input: unknown) => void;
@@ -60,9 +58,6 @@ function bankWith(
       pay: command({ ...(pay && { input: pay }) }, (_state, payment: Payment, context): void => {
         context.send(bank.commands.take, sent(payment));
       }),
-      forward: (_state, payment: Payment, context): void => {
-        context.send(bank.commands.pay, payment);
-      },
       later: (_state, payment: Payment, context): void => {
         context.setTimer('', { afterMs: 1 }, 'pay', payment);
       },
@@ -94,7 +89,7 @@ for (const [name, schemas] of Object.entries({
     await cluster.advance(1_000);
     const [failed] = await node.failedMessages(bank);
     assert.equal(failed?.refusal.code, 'CONVERTED_TWICE');
-    assert.match(String(failed?.refusal.details), /convert amount again, which pay has got/);
+    assert.match(String(failed?.refusal.details), /converts amount, .* only checks it: z\.number/);
     await assert.rejects(node.retryFailedMessage(bank, failed?.id ?? ''), /is not retried/);
     assert.deepEqual(await node.service(bank).notes(), []);
 
@@ -105,78 +100,64 @@ for (const [name, schemas] of Object.entries({
     assert.deepEqual(await mended.service(checking).notes(), [{ amount: 300 }]);
   });
 
-test('a command that runs for a message does not pass its converted input on either', async () => {
-  const bank = bankWith(shared);
-  await using cluster = await testCluster({ nodes: 1, machines: { bank } });
-  await cluster.node().service(bank).forward({ to: 'bob', amount: 3 });
-  await cluster.advance(1_000);
-  const [failed] = await cluster.node().failedMessages(bank);
-  assert.deepEqual([failed?.command, failed?.refusal.code], ['take', 'CONVERTED_TWICE']);
-});
-
 const Plain = z.object({ to: z.string().trim(), amount: z.number() });
+const Cents = z.number().transform(toCents);
+const many = (value: unknown) =>
+  Object.fromEntries(Array.from({ length: 80 }, (_, at) => [`field${at}`, value]));
 
-/** Each is called with 3 euros for bob, and sends so many cents. */
-const rightSenders: Record<string, [ReturnType<typeof bankWith>, 'pay' | 'later', number]> = {
-  'sends a constant': [bankWith(shared, ({ to }) => ({ to, amount: 5 })), 'pay', 500],
-  'sends to another a constant that is like its input': [
-    bankWith(shared, () => ({ to: 'fees', amount: 300 })),
-    'pay',
-    30_000,
+/** The schema of a receiver, what it is sent, and what it gets; nothing if the message fails. */
+const cases: Record<string, readonly [Schema, unknown, unknown?]> = {
+  'a computed amount': [Transfer, { to: 'bob', amount: 290 }],
+  'an amount that the schema would not take again': [Euros, 290],
+  'a whole input': [Cents, 3],
+  'an amount after many trimmed fields': [
+    z.object({ ...(many(z.string().trim()) as object), amount: Cents }),
+    { ...many(' a'), amount: 3 },
   ],
-  'converts the value back in place': [
-    bankWith(shared, (payment) => Object.assign(payment, { amount: payment.amount / 100 })),
-    'pay',
-    300,
+  'an amount before a trimmed item of its list': [
+    z.array(z.union([Cents, z.string().trim()])),
+    [3, ' a'],
   ],
-  'runs for a timer': [bankWith(shared), 'later', 300],
-  'has only trimmed its input': [bankWith({ pay: Plain, take: Transfer }), 'pay', 300],
-  'converts only another field': [
-    bankWith({ pay: Plain.extend({ fee: Euros }), take: Transfer }),
-    'pay',
-    300,
+  'an amount beside a change of type': [
+    z.object({ amount: Cents, on: z.string().transform((text) => new Date(text)) }),
+    { amount: 3, on: '2020' },
+  ],
+  'a trimmed text': [Plain, { to: ' bob', amount: 3 }, { to: 'bob', amount: 3 }],
+  'a default': [z.object({ amount: z.number().default(3) }), {}, { amount: 3 }],
+  'a value that the conversion keeps': [Cents, 0, 0],
+  'a change of type beside a trimmed text': [
+    z.object({ to: z.string().trim(), amount: z.string().transform(Number) }),
+    { to: ' bob', amount: '3' },
+    { to: 'bob', amount: 3 },
   ],
 };
 
-for (const [name, [bank, sender, cents]] of Object.entries(rightSenders))
-  test(`a message is converted once if its sender ${name}`, async () => {
+for (const [name, [take, sent, expected]] of Object.entries(cases))
+  test(`a message with ${name} ${expected === undefined ? 'fails' : 'passes'}`, async () => {
+    const bank = bankWith({ take }, () => sent as Payment);
     await using cluster = await testCluster({ nodes: 1, machines: { bank } });
-    const service = cluster.node().service(bank);
-    await service[sender]({ to: ' bob', amount: 3, fee: 3 } as never);
-    await cluster.advance(1_000);
-    const notes = (await service.notes()) as Payment[];
+    const node = cluster.node();
+    await node.service(bank).pay({ to: '', amount: 0 }, { waitForMessages: true });
+    const codes = (await node.failedMessages(bank)).map(({ refusal }) => refusal.code);
     assert.deepEqual(
-      notes.map(({ amount }) => amount),
-      [cents],
+      [await node.service(bank).notes(), codes],
+      expected === undefined ? [[], ['CONVERTED_TWICE']] : [[expected], []],
     );
   });
 
-test('a message that its schema has rejected is retried with one that converts it', async () => {
-  const strict = bankWith({ take: Transfer.refine(() => false) });
-  await using cluster = await testCluster({ nodes: 1, machines: { bank: strict } });
-  await cluster.node().service(strict).pay({ to: 'bob', amount: 3 }, { waitForMessages: true });
+test('the call of a workflow is converted like that of any caller', async () => {
   const bank = bankWith({ take: Transfer });
-  const node = await cluster.restart('a', { machines: { bank } });
-  const [failed] = await node.failedMessages(bank);
-  await node.retryFailedMessage(bank, failed?.id ?? '');
-  await cluster.settle();
-  assert.deepEqual(await node.service(bank).notes(), [{ to: 'bob', amount: 300 }]);
-});
-
-test('a replica keeps the origins of all unsent messages, and few others', () => {
-  const [origins, journal] = [new Origins(), new JournalList()];
-  const version = versionsOf(bankWith(shared).definition as never).newest;
-  const origin = { version, command: 'pay', timestamp: 7, encodedInput: '1' };
-  const message = { command: 'take', key: '', from: '', input: '1', timestamp: 7, firstVersion: 1 };
-  journal.append({ position: 1, key: '', timeMs: 0, kind: 'message', name: '', data: '' });
-  for (let position = 1; position <= 3 * originLimits.sweptCountMin; position++)
-    origins.record(journal, { ...message, position }, origin);
-  assert.ok(origins.size <= originLimits.sweptCountMin + 1);
-  assert.equal(origins.originOf({ ...message, position: 1 })?.command, 'pay');
-  assert.equal(origins.originOf({ ...message, position: 1, timestamp: 8 }), undefined);
-  const encodedInput = 'x'.repeat(originLimits.surplusMax + 2);
-  origins.record(journal, { ...message, position: 0 }, { ...origin, encodedInput });
-  assert.equal(origins.originOf({ ...message, position: 0 }), undefined);
+  await using cluster = await testCluster({
+    nodes: 1,
+    machines: { bank, workflows: workflowMachine },
+  });
+  await using workflows = openWorkflows(cluster.node());
+  const payment = defineWorkflow('payment', async (flow) => {
+    await flow.call('take', bank.commands.take, { to: 'bob', amount: 3 });
+  });
+  workflows.work([payment]);
+  await workflows.run(payment, undefined);
+  assert.deepEqual(await cluster.node().service(bank).notes(), [{ to: 'bob', amount: 300 }]);
 });
 
 const isLink = async (text: string): Promise<boolean> => new URL(text).host !== '';

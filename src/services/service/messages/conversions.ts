@@ -1,16 +1,13 @@
-// Finds the messages that a schema would convert a second time. A command's schema may convert its
-// input, say from euros to cents. If the command sends that value on, the receiver's schema may
-// convert it again. A number does not show its unit, so only the simple case is caught: the message
-// has the sender's own value under the same name, and both schemas convert it alike
-// (docs/internals/messages.md#schemas).
+// Finds the messages that a schema may convert a second time. A command's schema may convert its
+// input, say from euros to cents. If the command sends that value on, the receiver's schema would
+// convert it again. A number does not show its unit, so no message passes a schema that would
+// change its own result (docs/internals/messages.md#schemas).
 
 import { isDeepStrictEqual } from 'node:util';
-import { isObject } from '../../../base/plain-object.ts';
 import { isThenable } from '../../../base/thenables.ts';
 import { type Parsed, parsed, type Schema } from '../../commands/schema.ts';
 import { propertyOf } from '../../commands/thrown.ts';
 import { decodeValue, encodeValue } from '../formats.ts';
-import { inputOf, type Origin } from './origins.ts';
 
 /**
  * A generator that runs schemas. It yields the promise of an asynchronous schema, and is resumed
@@ -25,7 +22,7 @@ interface Conversion {
   readonly output: unknown;
 }
 
-/** How many converted fields of one message are examined. */
+/** How many converted fields of one message are tried alone. */
 const conversionsMax = 64;
 
 /** Throws what `parsed` throws. */
@@ -34,76 +31,36 @@ export function* outputOf(schema: Schema | undefined, senderInput: unknown): Par
   return (isThenable(outcome) ? yield outcome : outcome).value;
 }
 
-/**
- * The path of a value that the message passes on from its sender's input, and that the receiver's
- * schema converts as the sender's does.
- *
- * @param texts the message's input and the schema's output, by `encodeValue`
- * @param origin the command that has sent the message, with the input that it was given
- */
-export function* secondConversion(
-  schema: Schema | undefined,
-  texts: { readonly input: string; readonly output: string },
-  origin: Origin,
-): Parsing<readonly string[] | undefined> {
-  const conversions = yield* unrepeatableConversions(schema, texts);
-  if (conversions.length === 0) return undefined;
-  const [sent, senderInput] = [decodeValue(texts.input), inputOf(origin)];
-  const senderSchema = origin.version.commands.get(origin.command)?.options?.input;
-  const senderConversions = conversionsBetween(
-    senderInput,
-    yield* outputIfValid(senderSchema, encodeValue(senderInput)),
-  );
-  for (const { path, input, output } of conversions) {
-    const isSame = (other: Conversion): boolean =>
-      other.path.at(-1) === path.at(-1) &&
-      isDeepStrictEqual([other.input, other.output], [input, output]) &&
-      agreeInSharedFields(
-        valueAt(sent, path.slice(0, -1)),
-        valueAt(senderInput, other.path.slice(0, -1)),
-      );
-    if (senderConversions.some(isSame)) return path;
-  }
-  return undefined;
-}
-
 /** Throws what the schema throws. @param input by `encodeValue` */
 export function* convertsUnrepeatably(schema: Schema | undefined, input: string): Parsing<boolean> {
   const output = encodeValue(yield* outputOf(schema, decodeValue(input)));
-  return (yield* unrepeatableConversions(schema, { input, output })).length > 0;
+  return (yield* unrepeatablePath(schema, { input, output })) !== undefined;
 }
 
 /**
- * The conversions that are not idempotent, unlike trimming or a default. Each converted value is
- * put into the input, and the schema runs again, to see whether it changes once more.
+ * The path of a value that the schema has converted, and would change once more, unlike one that it
+ * has trimmed.
+ *
+ * @param texts the message's input and the schema's output, by `encodeValue`
  */
-function* unrepeatableConversions(
+export function* unrepeatablePath(
   schema: Schema | undefined,
   texts: { readonly input: string; readonly output: string },
-): Parsing<Conversion[]> {
-  if (texts.input === texts.output) return [];
+): Parsing<readonly string[] | undefined> {
+  if (texts.input === texts.output) return undefined;
   const all = conversionsBetween(decodeValue(texts.input), decodeValue(texts.output));
-  // The items of a list share a schema, so one item stands for all.
+  if (all.length === 0) return undefined;
+  const differsIn = (secondOutput: unknown, { path, output }: Conversion): boolean =>
+    !isDeepStrictEqual(valueAt(secondOutput, path), output);
+  const secondOutput = yield* outputIfValid(schema, texts.output);
+  if (secondOutput !== undefined) return all.find((each) => differsIn(secondOutput, each))?.path;
+  // The schema rejects some part of its own output, so each conversion is tried alone. The items of
+  // a list share a schema, so one item stands for all.
   const byField = new Map(all.map((each) => [each.path.join('.').replace(/\b\d+\b/g, ''), each]));
-  const conversions: Conversion[] = [];
-  for (const conversion of [...byField.values()].slice(0, conversionsMax)) {
-    // Each conversion is tried alone, because a schema may reject other parts of its own output.
-    const secondOutput = yield* outputIfValid(schema, withConversion(texts.input, conversion));
-    if (!isDeepStrictEqual(valueAt(secondOutput, conversion.path), conversion.output))
-      conversions.push(conversion);
-  }
-  return conversions;
-}
-
-/**
- * Whether two objects are equal in all fields that they share. This guards against a constant that
- * equals the sender's value by chance.
- */
-function agreeInSharedFields(one: unknown, other: unknown): boolean {
-  if (!isObject(one) || !isObject(other)) return true;
-  return Object.entries(one).every(
-    ([name, value]) => !Object.hasOwn(other, name) || isDeepStrictEqual(value, other[name]),
-  );
+  for (const each of [...byField.values()].slice(0, conversionsMax))
+    if (differsIn(yield* outputIfValid(schema, withConversion(texts.input, each)), each))
+      return each.path;
+  return undefined;
 }
 
 function* outputIfValid(schema: Schema | undefined, text: string): Parsing<unknown> {

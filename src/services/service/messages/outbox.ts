@@ -9,6 +9,7 @@ import { isWhole } from '../../../base/hash-spans.ts';
 import { systemClock } from '../../../time/system-clock.ts';
 import type { AnyDefinition } from '../../definition.ts';
 import type { Instance } from '../../instance.ts';
+import { workflowsKey } from '../commands.ts';
 import { type RecordPosition, recordAt } from '../deliveries.ts';
 import { isKey } from '../formats.ts';
 import { isListOf } from '../journal-watermarks.ts';
@@ -114,7 +115,10 @@ function messagesIn(
 ): OutboxPage['messages'] {
   const names = new Set(records.map(({ name }) => name));
   const services = new Map(Array.from(names, (name) => [name, serviceNamed(source, name)]));
-  const all = records.map((record) => ({ ...messageIn(record), ...services.get(record.name) }));
+  const all = records.map((record) => ({
+    ...messageIn(source, record),
+    ...services.get(record.name),
+  }));
   const known = all.filter((each): each is typeof each & Unparsed => each.versions !== undefined);
   const outcomes = source.schemas.parseAtOnce(known).values();
   return all.map(({ service, receiver, message }) => {
@@ -135,14 +139,18 @@ async function pendingAt(
   const versions = serviceNamed(source, record.name)?.versions;
   if (versions === undefined) return undefined;
   return await schemas.parseLater(
-    { ...messageIn(record), versions },
+    { ...messageIn(source, record), versions },
     instance.clock ?? systemClock,
   );
 }
 
-function messageIn({ name, position, key, data }: JournalRecord): Omit<Unparsed, 'versions'> {
+function messageIn(
+  { versions }: OutboxSource,
+  { name, position, key, data }: JournalRecord,
+): Omit<Unparsed, 'versions'> {
   const message = { ...(JSON.parse(data) as Message), position, from: key, firstVersion: 0 };
-  return { service: name, message };
+  const isCall = message.version !== undefined || workflowsKey in versions.newest.definition;
+  return { service: name, message, isCall };
 }
 
 export function serviceNamed(

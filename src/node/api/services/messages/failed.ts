@@ -37,9 +37,8 @@ export function failedMessageOf({ key, data, timeMs: failedAtMs }: JournalRecord
 }
 
 /**
- * A message fails with `convertedTwice` if its schema would convert a value that the sender's
- * schema has already converted. This refuses its retry while the schema still does so. The relay
- * cannot catch that: a retried message is sent by its receiver, and so has lost its origin.
+ * Refuses the retry of a message that has failed with `convertedTwice`, while the schema still
+ * converts it. The caller learns at once that it would only fail again.
  *
  * @throws INVALID_ARGUMENT
  */
