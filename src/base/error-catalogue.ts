@@ -130,7 +130,7 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   REPLICA_STOPPED: permanentMayHaveCommitted,
   /**
    * The state machine threw or lost its store, and the replica stopped. Correct it and restart, or
-   * skip `details.entry`.
+   * skip `details.entry`. With `details.acceptOutcomesUntil`, a replay would change the past.
    */
   APPLY_FAILED: permanentMayHaveCommitted,
   /**

@@ -3,6 +3,7 @@
 
 /** Type and meaning of every field. A field means the same with every code. */
 const errorFields = {
+  acceptOutcomesUntil: ['string', 'the value of that option which lets the start pass'],
   actual: ['string', 'what the peer has instead'],
   aheadMs: ['number', "how far the peer's clock is ahead of ours"],
   allow: ['strings', 'the methods that the path supports'],
@@ -173,7 +174,15 @@ export const errorDetailNames = {
   NO_REPLICA: ['partitionId', 'members'],
   NODE_CLOSED: ['nodeId?'],
   REPLICA_STOPPED: ['partitionId', 'evidence?'],
-  APPLY_FAILED: ['partitionId', 'index?', 'from=fromIndex?', 'to=toIndex?', 'version?', 'entry?'],
+  APPLY_FAILED: [
+    'partitionId',
+    'index?',
+    'from=fromIndex?',
+    'to=toIndex?',
+    'version?',
+    'entry?',
+    'acceptOutcomesUntil?',
+  ],
   MEMORY_FULL: ['nodeId', 'reason', 'partitionId?', 'bytesMax?', 'neededBytes?', 'query?'],
   READ_ONLY: ['partitionId'],
   DISK_FULL: [

@@ -5,6 +5,9 @@
 // log gets the field while its peers lack it. So the node stores the fields of each version in its
 // metadata, and compares them before it writes anything. Only where that record is silent, as
 // after a restore or in a store from before that record, do the node's own snapshots decide.
+//
+// A development node that is alone fills the new fields in instead: no peer or backup could get
+// another state, and adding a field is one of the most usual edits.
 
 import { type Codec, decode, encode, list, record, text } from '../base/codec.ts';
 import { invalidOption } from '../base/errors.ts';
@@ -18,12 +21,14 @@ import {
   type WithInitialFields,
 } from '../ports/initial-fields.ts';
 import type { WalContents } from '../ports/wal.ts';
+import { instanceOf } from '../services/machine.ts';
 import {
   baseDescriptor,
   type Partition,
   type Replicas,
   spaceHere,
   storeMeta,
+  wantCheckpoint,
 } from './replica/index.ts';
 import {
   decodeMetadata,
@@ -83,7 +88,11 @@ export interface FieldsRecord {
   noteVersion(replicas: Replicas, partition: Partition): void;
   /** Called when all snapshots have passed. An earlier record would let the next start pass. */
   store(replicas: Replicas): void;
+  /** Called at every tick. The record waits for the checkpoints of states that have got a field. */
+  noteStoredStates(replicas: Replicas): void;
 }
+
+type AddedField = Pick<KnownFields, 'machine' | 'unfrozenVersion'> & { readonly field: string };
 
 /** An object of the present code, with what the node has recorded of it. */
 type KnownFields = MachineFields & { readonly known: StoredFields | undefined };
@@ -95,7 +104,8 @@ export function checkedFields(
   { meta, partitions }: WalContents,
 ): FieldsRecord {
   // Tests and simulations edit definitions on purpose.
-  if (!settings.storeHome.isRealTime) return fieldsRecord([], [], undefined);
+  if (!settings.storeHome.isRealTime)
+    return fieldsRecord([], { kept: [], storedBytes: undefined, filled: [] });
   const bytes = meta.get(metaKeys.initialFields);
   const all = bytes && decodeMetadata('the fields', () => decode(storedFieldsCodec, bytes));
   // A machine without partitions has no state.
@@ -105,23 +115,27 @@ export function checkedFields(
     ({ partitionId, base }) =>
       partitionId > 0 && baseDescriptor(partitionId, base)?.stored !== undefined,
   );
-  const isOnlyInLog = !hasSnapshots && roster.members.length === 1 && !settings.backup;
+  const isAlone = roster.members.length === 1 && !settings.backup;
+  // A replay of version 1 begins with the new `initial`. Later versions come from a migration.
+  const takesFields = isAlone && (!hasSnapshots || settings.nodeId === developmentId);
   const present = fieldsOfMachines(settings).map((object) => ({
     ...object,
     known:
       storedByKey.get(keyOf(object, object.version)) ??
       storedByKey.get(keyOf(object, object.unfrozenVersion)),
   }));
-  const added = present
-    // A replay of version 1 begins with the new `initial`. Later versions come from a migration.
-    .filter(({ unfrozenVersion }) => !isOnlyInLog || unfrozenVersion !== '1')
-    .flatMap(({ machine, path, names, known }) => {
-      const former = new Set(known ? [...known.names, ...known.removed] : names);
-      return names.filter((name) => !former.has(name)).map((name) => ({ machine, path, name }));
-    });
+  const allAdded = present.flatMap(({ machine, unfrozenVersion, path, names, known }) => {
+    const former = new Set(known ? [...known.names, ...known.removed] : names);
+    const gained = names.filter((name) => !former.has(name));
+    return gained.map((name) => ({ machine, unfrozenVersion, field: path + name }));
+  });
+  const { filled = [], added = [] } = Object.groupBy(allAdded, ({ unfrozenVersion }) =>
+    takesFields && unfrozenVersion === '1' ? 'filled' : 'added',
+  );
   const machine = added[0]?.machine;
-  if (machine === undefined) return fieldsRecord(present, keptOf(stored, present), bytes);
-  const fields = added.flatMap((each) => (each.machine === machine ? each.path + each.name : []));
+  if (machine === undefined)
+    return fieldsRecord(present, { kept: keptOf(stored, present), storedBytes: bytes, filled });
+  const fields = added.flatMap((each) => (each.machine === machine ? each.field : []));
   throw refusalOf(
     settings,
     machine,
@@ -144,16 +158,24 @@ function keptOf(stored: readonly StoredFields[], present: readonly KnownFields[]
   );
 }
 
+interface RecordParts {
+  readonly kept: readonly StoredFields[];
+  readonly storedBytes: Uint8Array | undefined;
+  /** The new fields that snapshots are given. */
+  readonly filled: readonly AddedField[];
+}
+
 function fieldsRecord(
   present: readonly KnownFields[],
-  kept: readonly StoredFields[],
-  storedBytes: Uint8Array | undefined,
+  { kept, storedBytes, filled }: RecordParts,
 ): FieldsRecord {
   const byMachine = Map.groupBy(present, ({ machine }) => machine);
   /** The highest version that a replica of each machine has had since the start. */
   const reached = new Map<string, number>();
   let lastBytes = storedBytes ?? encode(storedFieldsCodec, []);
   let hasPassed = false;
+  /** The partitions that have got a field, with the index of the snapshot that lacks it. */
+  const unstored = new Map<Partition, number>();
   /** A later version may be corrected until a state has it. A corrected build has a new name. */
   const isSettled = ({ machine, version, unfrozenVersion, known }: KnownFields): boolean =>
     known !== undefined ||
@@ -162,12 +184,20 @@ function fieldsRecord(
     Number(version) <= (reached.get(machine) ?? 0);
   const store = (replicas: Replicas): void => {
     hasPassed = true;
+    if (unstored.size > 0) return;
     const bytes = encode(storedFieldsCodec, [...kept, ...present.filter(isSettled).map(recordOf)]);
     if (Buffer.compare(bytes, lastBytes) !== 0) storeMeta(replicas, metaKeys.initialFields, bytes);
     lastBytes = bytes;
   };
   return {
     store,
+    noteStoredStates(replicas) {
+      if (unstored.size === 0) return;
+      for (const [partition, index] of unstored)
+        if (partition.storage.baseIndex > index && partition.storage.requests === 0)
+          unstored.delete(partition);
+      store(replicas);
+    },
     noteVersion(replicas, partition) {
       if (present.length === 0) return;
       const machine = machineOf(replicas, partition);
@@ -179,7 +209,13 @@ function fieldsRecord(
     async checkSnapshot(replicas, partition) {
       if (present.length === 0 || partition.snapshots.latest === undefined) return;
       const machine = machineOf(replicas, partition);
+      const added = filled.flatMap((each) => (each.machine === machine ? each.field : []));
+      if (added.length > 0 && (await instanceOf(partition.machine)?.fillFields?.(added))) {
+        unstored.set(partition, partition.storage.baseIndex);
+        wantCheckpoint(replicas, partition);
+      }
       const doubted = (byMachine.get(machine) ?? []).flatMap(doubtedFields);
+      doubted.push(...added.map((field) => ({ version: '1', field })));
       if (doubted.length === 0) return;
       const { version, _absentFields } = (await partition.machine?.agenda?.()) ?? {};
       const absent = new Set(_absentFields);

@@ -2,6 +2,7 @@
 // `ports/runtime.ts`), which may compute another state from the same commands. So a node that shuts
 // down gracefully takes snapshots of its typed state machines (`storeMachines`). If a start must
 // replay commands all the same, and the runtime has changed, it logs a warning (`restoreMachines`).
+// Small states are also stored soon after their last writes (`storeIdleMachine`).
 // Untyped machines can tell a replay from a restore and may rely on that, so they are always
 // replayed.
 //
@@ -23,9 +24,11 @@ import type { CheckpointProgress, Partition, Replicas } from './replica/index.ts
 import {
   checkpointProgressOf,
   needsSnapshotAtStop,
+  nextIdlePartition,
   restoreAll,
   resumeCheckpoints,
   snapshotAtStop,
+  snapshotWhileIdle,
   storeMeta,
   storeMetaLazily,
   takeWantedSkip,
@@ -57,7 +60,7 @@ const searchedBytesMax = 65_536;
 const runtimeChars = 96;
 
 /**
- * What a replay would have rebuilt besides the state, for one snapshot taken at shutdown.
+ * What a replay would have rebuilt besides the state, for a snapshot that is no checkpoint.
  */
 export interface StopNote {
   readonly snapshotName: string;
@@ -90,7 +93,9 @@ export interface Replays {
    */
   readonly lastRuntime: string | undefined;
   /** By the names of their snapshots. */
-  readonly stopNotes: ReadonlyMap<string, StopNote>;
+  readonly stopNotes: Map<string, StopNote>;
+  /** This start has replayed commands under another runtime. Killing the process undoes that. */
+  isProvisional?: true;
 }
 
 interface ReplayContext {
@@ -154,12 +159,12 @@ export async function restoreMachines({
   const { lastRuntime: before = recordedRuntime } = replays;
   if (before === recordedRuntime) return;
   if (![runtime.name, runtime.shortName].map(runtimeSlug).includes(runtimeSlug(before)))
-    await reportOtherRuntime(replicas, before, restoredIndexes);
+    await reportOtherRuntime({ replicas, replays }, before, restoredIndexes);
   for (const [key, bytes] of runtimeRecords(replicas.settings)) storeMeta(replicas, key, bytes);
 }
 
 async function reportOtherRuntime(
-  replicas: Replicas,
+  { replicas, replays }: ReplayContext,
   before: string,
   restoredIndexes: ReadonlyMap<Partition, LogIndex>,
 ): Promise<void> {
@@ -173,6 +178,7 @@ async function reportOtherRuntime(
     const advice =
       'this runtime may compute other numbers and strings from the same commands. Compare the replicas with verify(), and rebuild one that differs from a node that has not replayed. Without such a node, as after a restore, restore a backup under the former runtime. A state in memory also returns under that runtime if you kill this process now: a graceful shutdown or a checkpoint stores the new results';
     const replayed = { partitionIds: partitionIds.slice(0, namedMax), count: partitionIds.length };
+    replays.isProvisional = true;
     const name = 'replayed-under-other-runtime';
     replicas.observe({ level: 'warn', name, fields: { ...fields, ...replayed, advice } });
   }
@@ -206,51 +212,89 @@ async function isReplayed(
  *
  * @param drained resolves when the node applies no more entries
  */
-export async function storeMachines(
-  { replicas, replays }: ReplayContext,
-  drained: Promise<void>,
-): Promise<void> {
-  const partitions = [...replicas.partitions.values()];
-  const pendingPartitions = partitions
+export async function storeMachines(context: ReplayContext, drained: Promise<void>): Promise<void> {
+  const { replicas } = context;
+  const pendingPartitions = [...replicas.partitions.values()]
     .filter(({ machine, versionState }) => instanceOf(machine) && !versionState?.facts.isBuiltIn)
     .filter((partition) => needsSnapshotAtStop(replicas, partition))
     .sort((one, other) => one.checkpoints.entries - other.checkpoints.entries);
-  const notes = new Map<Partition, StopNote>();
-  for (const partition of partitions) {
-    const note = noteOf(replays, partition);
-    if (note !== undefined) notes.set(partition, note);
-  }
-  let refusedCount = [...notes.values()].reduce((sum, note) => sum + refusedIn(note), 0);
-  let isChanged = false;
+  const notes = new NoteList(context);
   const storeNext = async (): Promise<void> => {
     for (
       let next = pendingPartitions.pop();
       next && !replicas.node.isDrained;
       next = pendingPartitions.pop()
-    ) {
-      // The new note replaces the partition's earlier one. If it would exceed `refusedCountMax`,
-      // take no snapshot, so that the partition is replayed.
-      const earlierCount = refusedIn(notes.get(next));
-      const currentOutcomes = await setOrGetOutcomes(replicas, next);
-      if (
-        !currentOutcomes ||
-        refusedCount - earlierCount + currentOutcomes.refused.length > refusedCountMax
-      )
-        continue;
-      refusedCount += currentOutcomes.refused.length - earlierCount;
-      const snapshotName = await snapshotAtStop(replicas, next, drained);
-      // Read the outcomes again: more commands may have been applied before the snapshot.
-      const outcomes = snapshotName && (await setOrGetOutcomes(replicas, next));
-      if (!snapshotName || !outcomes) continue;
-      notes.set(next, { snapshotName, progress: checkpointProgressOf(replicas, next), outcomes });
-      isChanged = true;
-    }
+    )
+      if (await notes.tryReserve(next))
+        await notes.add(next, await snapshotAtStop(replicas, next, drained));
   };
-  void drained.then(() => {
-    if (isChanged)
-      storeMetaLazily(replicas, metaKeys.stopNotes, encode(stopNotesCodec, [...notes.values()]));
-  });
+  void drained.then(() => notes.store());
   await Promise.all(Array.from({ length: snapshotsAtOnce }, storeNext));
+}
+
+/** Stores the next small state that has had no write for a moment. Called at every tick. */
+export function storeIdleMachine(context: ReplayContext): void {
+  const { replicas, replays } = context;
+  const partition = replays.isProvisional ? undefined : nextIdlePartition(replicas);
+  if (partition === undefined) return;
+  const notes = new NoteList(context);
+  void snapshotWhileIdle(replicas, partition, () => notes.tryReserve(partition)).then(
+    async (name) => {
+      await notes.add(partition, name);
+      notes.store();
+      storeIdleMachine(context);
+    },
+  );
+}
+
+/** The notes of all partitions, while snapshots are added. */
+class NoteList {
+  readonly #context: ReplayContext;
+  #refusedCount = 0;
+  #isChanged = false;
+
+  constructor(context: ReplayContext) {
+    this.#context = context;
+    for (const partition of context.replicas.partitions.values())
+      this.#refusedCount += refusedIn(noteOf(context.replays, partition));
+  }
+
+  /** @returns false if the partition must be replayed, as when its note would be too large */
+  async tryReserve(partition: Partition): Promise<boolean> {
+    const { replicas, replays } = this.#context;
+    const outcomes = await setOrGetOutcomes(replicas, partition);
+    // The new note replaces the partition's earlier one.
+    const addedCount = (outcomes?.refused.length ?? 0) - refusedIn(noteOf(replays, partition));
+    if (outcomes === undefined || this.#refusedCount + addedCount > refusedCountMax) return false;
+    this.#refusedCount += addedCount;
+    return true;
+  }
+
+  async add(partition: Partition, snapshotName: string | undefined): Promise<void> {
+    const { replicas, replays } = this.#context;
+    // Read the outcomes again: more commands may have been applied meanwhile.
+    const found = snapshotName && (await setOrGetOutcomes(replicas, partition));
+    if (!snapshotName || !found) return;
+    const outcomes = { ...found, refused: [...found.refused] };
+    const progress = checkpointProgressOf(replicas, partition);
+    replays.stopNotes.set(snapshotName, { snapshotName, progress, outcomes });
+    this.#isChanged = true;
+  }
+
+  /** Drops the notes of snapshots that have been replaced. */
+  store(): void {
+    if (!this.#isChanged) return;
+    const { replicas, replays } = this.#context;
+    const names = new Set(
+      [...replicas.partitions.values()].map(
+        ({ storage }) => storage.baseNames.at(-1) ?? storage.durableBase?.stored?.name,
+      ),
+    );
+    for (const name of replays.stopNotes.keys())
+      if (!names.has(name)) replays.stopNotes.delete(name);
+    const bytes = encode(stopNotesCodec, [...replays.stopNotes.values()]);
+    storeMetaLazily(replicas, metaKeys.stopNotes, bytes);
+  }
 }
 
 /** The note of the snapshot that is the base of the partition's log. */
@@ -265,6 +309,7 @@ function refusedIn(note: StopNote | undefined): number {
 /** The proxy for the instance of a typed machine that runs in another thread. */
 export interface DistantInstance {
   exchangeOutcomes(given: Outcomes | undefined): Promise<Outcomes | undefined>;
+  fillFields(fields: readonly string[]): Promise<number | undefined>;
 }
 
 /** `exchangeOutcomes` for a partition's machine, which may run in another thread. */

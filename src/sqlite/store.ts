@@ -123,6 +123,10 @@ export class SqliteStore implements ServiceStore {
     };
   }
 
+  get hasFailed(): boolean {
+    return this.#file.found()?.connection.failure !== undefined;
+  }
+
   get header(): Header {
     return (
       this.#file.found()?.own.summary.header ??

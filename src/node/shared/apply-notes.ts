@@ -76,7 +76,8 @@ function notePath(directory: string, partitionId: PartitionId): string {
   return join(directory, `applying-${partitionId}`);
 }
 
-function ignoringErrors<Result>(work: () => Result): Result | undefined {
+/** For files that are only an aid. */
+export function ignoringErrors<Result>(work: () => Result): Result | undefined {
   try {
     return work();
   } catch {

@@ -32,6 +32,7 @@ import {
   replicationFactor,
   secret,
   trueOrFalse,
+  zonedTime,
 } from './values.ts';
 
 export const logLevels = ['debug', 'info', 'warn', 'error', 'silent'] as const;
@@ -286,6 +287,11 @@ export const serveOptionTable = {
     help: 'compare the replicas of each partition at checkpoints and after writes',
     note: 'false leaves only kommander verify',
     otherwise: 'true',
+  },
+  acceptOutcomesUntil: {
+    value: zonedTime,
+    help: 'let a replay give new outcomes to the commands up to this time',
+    note: 'a start that is refused for them names the value',
   },
   sessionMs: {
     value: duration('milliseconds', sessionMsMin, node.sessionMs.max),

@@ -178,6 +178,12 @@ export const file: OptionValue<string> = {
   isVerbatim: true,
 };
 
+export const zonedTime: OptionValue<string> = {
+  placeholder: 'TIME',
+  schema: textOf('expected a time such as 2030-01-31T12:00:00Z'),
+  isVerbatim: true,
+};
+
 export const directory: OptionValue<string> = {
   placeholder: 'DIR',
   schema: textOf('expected the path of a directory'),

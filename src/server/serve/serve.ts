@@ -62,6 +62,7 @@ const passedOnNames = [
   'memoryBytesMax',
   'memoryGuard',
   'compareReplicas',
+  'acceptOutcomesUntil',
 ] as const satisfies readonly (keyof ServeOptions & keyof NodeOptions)[];
 
 export interface Server {

@@ -30,3 +30,27 @@ export function absentFields(initial: object, state: object): AbsentField[] {
 export function hasFields(value: unknown): value is Record<string, unknown> {
   return Object.prototype.toString.call(value) === '[object Object]';
 }
+
+/**
+ * Moves the listed fields that `state` lacks into it from `initial`. The entries of a Map stay out
+ * of a state that is divided by key, because this partition may not own them.
+ *
+ * @returns how many it has moved
+ */
+export function fillAbsent(
+  initial: object,
+  state: object,
+  { fields, isKeyed }: { readonly fields: ReadonlySet<string>; readonly isKeyed: boolean },
+): number {
+  let count = 0;
+  for (const { path, value } of absentFields(initial, state)) {
+    if (!fields.has(path.join('.')) || (isKeyed && (value as Map<never, never>)?.size !== 0))
+      continue;
+    const owner = path
+      .slice(0, -1)
+      .reduce((object, name) => Reflect.get(object, name) as object, state);
+    const field = { value, writable: true, enumerable: true, configurable: true };
+    if (Reflect.defineProperty(owner, path.at(-1) as string, field)) count += 1;
+  }
+  return count;
+}

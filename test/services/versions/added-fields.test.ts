@@ -6,6 +6,7 @@ import assert from 'node:assert/strict';
 import { cpSync } from 'node:fs';
 import { type TestContext, test } from 'node:test';
 import {
+  command,
   defineMachine,
   type KommanderNode,
   openNode,
@@ -35,11 +36,14 @@ const grown = { sales: 0, limits: { daily: 5 }, refunds: 0 };
 const edited = tillOf(grown);
 const refusal = { code: 'INVALID_OPTION', message: /gained refunds, limits\.daily without a new/ };
 
+const deployed = { nodeId: 'a', members: ['a'], listen: '127.0.0.1:0' };
+const unnamed: object = { nodeId: undefined, members: undefined, listen: undefined };
+
 /** Starts a node on one directory for each call. */
 function starter(t: TestContext, options: Partial<StartOptions> = {}) {
   const data = options.data ?? temporaryDirectory(t);
   const open = (till: Till): Promise<KommanderNode> =>
-    openNode({ data, machines: { till }, tickMs: 10, logger() {}, ...options });
+    openNode({ data, machines: { till }, tickMs: 10, logger() {}, ...deployed, ...options });
   async function call(till: Till, command: 'add' | 'drop', name: string): Promise<unknown> {
     await using node = await open(till);
     return await node.service(till)[command](name);
@@ -125,7 +129,9 @@ test('the removal of a field can be rolled back on nodes without snapshots', asy
     const network = memoryNetwork();
     const openMember = async (nodeId: string): Promise<KommanderNode> => {
       const own = { nodeId, data: `${data}/${nodeId}`, transport: network.transport() };
-      const node = await starter(t, { ...own, members, listeners, tickMs: 20 }).open(till);
+      const node = await starter(t, { ...unnamed, ...own, members, listeners, tickMs: 20 }).open(
+        till,
+      );
       t.after(() => node.close());
       return node;
     };
@@ -168,7 +174,7 @@ test('the option stateMachine is checked too, also with apply', async (t) => {
   const data = temporaryDirectory(t);
   async function startWith(initial: State): Promise<void> {
     const stateMachine = defineMachine({ initial: () => structuredClone(initial), apply() {} });
-    await using node = await openNode({ data, stateMachine, tickMs: 10, logger() {} });
+    await using node = await openNode({ ...deployed, data, stateMachine, tickMs: 10, logger() {} });
     await node.checkpoint(1);
   }
   await startWith({ sales: 0, limits: {} });
@@ -205,6 +211,26 @@ test('the fields of a service are remembered while an image lacks it, until it i
   }
   const again = starter(t, { data, machines: { till: edited, other } });
   assert.equal(await again.call(edited, 'add', 'refunds'), 1);
+});
+
+for (const worker of [false, true])
+  test(`a development node fills a new field in, once${worker ? ', in a worker thread' : ''}`, async (t) => {
+    const { open, call } = starter(t, { ...unnamed, worker });
+    await call(first, 'add', 'sales');
+    await (await open(edited)).close();
+    assert.equal(await call(edited, 'add', 'refunds'), 1);
+    assert.equal(await call(edited, 'drop', 'refunds'), true);
+    assert.equal(await call(edited, 'add', 'refunds'), Number.NaN);
+    assert.equal(await call(edited, 'add', 'sales'), 2);
+  });
+
+test('a development node does not fill in the entries of a keyed Map', async (t) => {
+  const keyedTill = (initial: State) =>
+    tillOf(initial, { keyed: true, commands: { add: command({ key: String }, () => 1) } });
+  const { open, call } = starter(t, unnamed);
+  await call(keyedTill({ a: new Map() }), 'add', 'k');
+  await assert.rejects(open(keyedTill({ a: new Map(), b: new Map([['k', 1]]) })), /lacks b,/);
+  assert.equal(await call(keyedTill({ a: new Map(), b: new Map() }), 'add', 'k'), 1);
 });
 
 test('a state that is only in the log of one node gets the field, unless it has a backup', async (t) => {

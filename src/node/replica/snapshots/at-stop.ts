@@ -6,13 +6,12 @@
 import { isKommanderError } from '../../../base/errors.ts';
 import { changeOf } from '../../../cluster/partition-map.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { descriptorOf, isBorrowed, originalIndex } from '../../shared/index.ts';
+import { descriptorOf, isBorrowed } from '../../shared/index.ts';
 import { addPause } from '../pauses.ts';
 import { isNeededBySplit } from '../range-versions.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
 import { wantCheckpoint } from './checkpoints.ts';
-import { holdLog } from './retention.ts';
 import { takeDueSnapshot } from './snapshots.ts';
 import { lastSnapshotBytes } from './stored.ts';
 
@@ -75,25 +74,26 @@ async function storeFinalSnapshot(
   replicas: Replicas,
   partition: Partition,
 ): Promise<string | undefined> {
-  const { id: partitionId, snapshots, applyState, gaps, raft } = partition;
+  const { id: partitionId, snapshots, applyState } = partition;
   await snapshots.pendingSnapshot;
   if (replicas.node.isDrained || !needsSnapshotAtStop(replicas, partition)) return undefined;
   try {
-    // Pin the whole log, or storing the snapshot would compact it. `holdLog` takes the index as the
-    // application knows it, which can differ from the stored one in a restored cluster.
-    const fromIndex = originalIndex(gaps, raft.log.compactedIndex) + 1;
-    holdLog(replicas, partition, { fromIndex, owner: 'stop' });
-    await takeDueSnapshot(replicas, partition, 'checkpoint');
+    await takeDueSnapshot(replicas, partition, 'checkpoint', { keepsLog: true });
     await snapshots.pendingSnapshot;
   } catch (error) {
     // The log has every entry, so the shutdown continues.
     const level = isKommanderError(error) ? 'warn' : 'error';
     replicas.observe({ level, name: 'snapshot-not-stored', fields: { partitionId, error } });
   }
-  const { latest } = snapshots;
-  return latest?.index === applyState.lastApplied
-    ? descriptorOf(latest.data)?.stored?.name
-    : undefined;
+  return storedNameAt(partition, applyState.lastApplied);
+}
+
+/** The name of the latest snapshot, if it has that index. */
+export function storedNameAt(
+  { snapshots: { latest } }: Partition,
+  index: LogIndex,
+): string | undefined {
+  return latest?.index === index ? descriptorOf(latest.data)?.stored?.name : undefined;
 }
 
 export function checkpointProgressOf(replicas: Replicas, partition: Partition): CheckpointProgress {

@@ -12,6 +12,7 @@ import { nowMs } from '../../shared/index.ts';
 import type { AppendPause } from './appending.ts';
 import { type Comparisons, newComparisons } from './divergence.ts';
 import { newOwnStalls, type OwnStalls } from './elections.ts';
+import { type IdleSnapshots, newIdleSnapshots } from './idle-snapshots.ts';
 import { type NodeLag, newNodeLag } from './lag.ts';
 import type { LastResort, LeaderLog, LeaderSurveys, RefusedVotes, Stall } from './leadership.ts';
 import type { VoterCheck } from './membership.ts';
@@ -21,6 +22,7 @@ import type { Partition } from './partition.ts';
 import { type Answers, newAnswers } from './proposals.ts';
 import { type NodeRanges, newNodeRanges } from './ranges.ts';
 import type { LeasePromises } from './reads.ts';
+import { newReplayCheck, type ReplayCheck } from './replay-check.ts';
 import type { Batches } from './sending/batching.ts';
 import { newPacing, type Pacing } from './sending/pacing.ts';
 import { newServiceSteps, type ServiceSteps } from './services/steps.ts';
@@ -141,6 +143,8 @@ export interface Replicas extends Shared {
   readonly comparisons: Comparisons;
   /** The hashed outcomes of commands, which peers compare to detect divergence. */
   readonly outcomes: NodeOutcomes<Partition>;
+  readonly replayCheck: ReplayCheck;
+  readonly idleSnapshots: IdleSnapshots<Partition>;
   readonly memoryWatch: MemoryWatch;
   readonly lag: NodeLag;
   /** When the node next looks for partitions with two voters. */
@@ -191,6 +195,8 @@ export function newReplicas(
     serviceSteps: newServiceSteps(),
     comparisons: newComparisons(),
     outcomes: newNodeOutcomes(),
+    replayCheck: newReplayCheck(),
+    idleSnapshots: newIdleSnapshots(),
     memoryWatch: newMemoryWatch(),
     lag: newNodeLag(),
     voterCheck: { dueTick: 0, hasWarned: false },

@@ -142,11 +142,17 @@ export interface NodeOptions {
    */
   readonly savedIndex?: (partitionId: PartitionId) => LogIndex | Promise<LogIndex>;
   /**
-   * The directory for the 16 newest [crash reports](docs/reference/api.md#crash-reports), and for
+   * The directory for the 16 newest [crash reports](docs/reference/api.md#crash-reports), for
    * the file that names the entry in which a node
-   * [hangs](docs/operate/troubleshooting.md#skip-an-entry).
+   * [hangs](docs/operate/troubleshooting.md#skip-an-entry), and for the hashes with which a
+   * [replay is compared](docs/build/versions.md#a-start-never-changes-the-past).
    */
   readonly evidenceDirectory?: string;
+  /**
+   * Lets a [replay](docs/build/versions.md#a-start-never-changes-the-past) give new outcomes to the
+   * commands up to this time, such as `'2030-01-31T12:00:00Z'`. The refused start names a value.
+   */
+  readonly acceptOutcomesUntil?: string;
   /**
    * The directory for the [states in SQLite](docs/build/large-state.md) and the stores of
    * [machines on disk](docs/low-level/machines-on-disk.md), which belong to this node's log. If the
@@ -296,7 +302,7 @@ export interface NodeOptions {
   readonly memoryGauge?: MemoryGauge;
   /**
    * Whether this node [compares replicas](docs/operate/troubleshooting.md#replicas-differ) without
-   * being asked. Default: `true`.
+   * being asked, and compares a replay with the first run. Default: `true`.
    */
   readonly compareReplicas?: boolean;
   /**

@@ -1,0 +1,42 @@
+// The error with which a start is refused, or a replica stops, if a replay gives a command another
+// outcome than it had (`divergence/replay-check.ts`).
+
+import { isKommanderError, KommanderError } from '../../../base/errors.ts';
+import { developmentId } from '../../../base/node-limits.ts';
+import type { CommittedEntry } from '../../../ports/state-machine.ts';
+import { timestampWallMs } from '../../../time/timestamp.ts';
+import { factoryOf, nameOfMachine, type Stop } from '../../shared/index.ts';
+import { spaceHere } from '../replicas.ts';
+import type { Replicas } from '../state/context.ts';
+
+/** The index of the entry, if the machine has thrown for this reason. */
+export function changedIndexOf(thrown: unknown): unknown {
+  return isKommanderError(thrown, 'APPLY_FAILED') && Reflect.get(thrown.details, 'changedIndex');
+}
+
+/** @param last the last command that has run for the entry */
+export function outcomeChanged(
+  replicas: Replicas,
+  { partitionId, index, timestamp }: CommittedEntry,
+  last: Stop | undefined,
+): KommanderError {
+  const { settings, cluster, time } = replicas;
+  const name = nameOfMachine(
+    settings,
+    factoryOf(settings, cluster.map, spaceHere(replicas, partitionId)),
+  );
+  const what = last?.timer
+    ? `${last.what}, or one before it in its entry,`
+    : (last?.what ?? 'an entry');
+  const ranAt = new Date(timestampWallMs(timestamp)).toISOString();
+  const nowMs = Math.max(timestampWallMs(time.hybridClock.now()), timestampWallMs(timestamp));
+  const until = new Date(Math.floor(nowMs / 1_000 + 1) * 1_000).toISOString().replace('.000', '');
+  const hint =
+    settings.nodeId === developmentId
+      ? '. While you develop, you can also delete the data directory'
+      : '';
+  return new KommanderError(
+    `${what} of ${name === undefined ? 'the service' : `"${name}"`} (partition ${partitionId}, entry ${index}, ${ranAt}) would now have another outcome than when it first ran. Its code, a value that it uses, or Node.js has changed. No data was changed. Start the former code once, and close the node with close(), which stores the state; then deploy again. Or accept the new outcomes with the option acceptOutcomesUntil: '${until}' (--accept-outcomes-until for kommander serve)${hint}`,
+    { code: 'APPLY_FAILED', details: { partitionId, index, acceptOutcomesUntil: until } },
+  );
+}

@@ -1,0 +1,302 @@
+// A replay under other code is refused if it would change an outcome, and a small state is stored
+// so soon that an edit seldom meets a replay.
+
+import assert from 'node:assert/strict';
+import { cpSync, readdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import {
+  type CommandContext,
+  defineMachine,
+  type KommanderError,
+  type NodeOptions,
+  openNode,
+} from '../../src/index.ts';
+import { replayCheckLimits } from '../../src/node/replica/divergence/replay-check.ts';
+import { idleLimits } from '../../src/node/replica/snapshots/idle.ts';
+import { OutcomeFiles } from '../../src/node/shared/outcome-files.ts';
+import { CommitPace } from '../../src/sqlite/commit-pace.ts';
+import { type Database, sqlite } from '../../src/sqlite/index.ts';
+import { electionMs, nodeCluster } from '../support/node-cluster.ts';
+import { temporaryDirectory } from '../support/temporary-directory.ts';
+import { until } from '../support/until.ts';
+
+/** The fee is taken only of deposits above 100. No command has a result. */
+function walletWith(fee: number) {
+  return defineMachine({
+    initial: () => ({ cents: 0 }),
+    commands: {
+      deposit(state, cents: number): void {
+        state.cents += cents > 100 ? cents - fee : cents;
+      },
+      later: (_state, cents: number, { setTimer }: CommandContext): void =>
+        setTimer('t', { afterMs: 1 }, 'deposit', cents),
+      refuse: (_state, _input: undefined, { refuse }): void => refuse('NO'),
+    },
+    queries: { balance: (state) => state.cents },
+  });
+}
+const [former, edited] = [walletWith(0), walletWith(50)];
+
+async function started(t: TestContext, nodes = 1, settings: Partial<NodeOptions> = {}) {
+  const directory = temporaryDirectory(t);
+  const cluster = nodeCluster({ nodes, settings });
+  t.after(() => cluster[Symbol.asyncDispose]());
+  let service = former;
+  const optionsOf = (id: string) => ({
+    stateMachine: service,
+    evidenceDirectory: join(directory, id),
+  });
+  await cluster.drive(Promise.all(cluster.nodeIds.map((id) => cluster.begin(id, optionsOf(id)))));
+  const wallet = () => cluster.node('a').service(service);
+  return {
+    cluster,
+    wallet,
+    folder: join(directory, 'a', 'outcomes-1'),
+    async deposit(...amounts: number[]) {
+      for (const cents of amounts) await cluster.drive(wallet().deposit(cents));
+    },
+    /** Kills "a", and gives the balance after its start. */
+    async restart(code: typeof former, more?: Partial<NodeOptions>) {
+      service = code;
+      await cluster.restart('a', { ...optionsOf('a'), ...more });
+      return await cluster.drive(wallet().balance());
+    },
+  };
+}
+
+const refusalOf = (start: Promise<unknown>): Promise<KommanderError<'APPLY_FAILED'>> =>
+  start.then(
+    () => assert.fail('the start has passed'),
+    (error: KommanderError<'APPLY_FAILED'>) => error,
+  );
+const withoutIdleSnapshots = (t: TestContext) => t.mock.property(idleLimits, 'stateBytesMax', -1);
+
+test('a start that would change a command is refused, names it, and changes nothing', async (t) => {
+  const { cluster, deposit, restart } = await started(t);
+  await deposit(1, 2, 1_000, 2_000);
+  const { lastIndex = 0 } = cluster.node('a').status().partitions[1] ?? {};
+  for (let attempt = 0; attempt < 2; attempt++) {
+    const { code, message, details } = await refusalOf(restart(edited));
+    assert.equal(cluster.seat('a').node, undefined);
+    assert.deepEqual(
+      [code, details.index, details.entry],
+      ['APPLY_FAILED', lastIndex - 1, undefined],
+    );
+    assert.match(message, /^the command "deposit" of .* Start the former code once, and close/);
+  }
+  assert.equal(await restart(former), 3_003);
+  await cluster.close('a');
+  assert.equal(await restart(edited), 3_003);
+});
+
+test('an edit that changes no outcome passes', async (t) => {
+  const { deposit, restart } = await started(t);
+  await deposit(1, 2);
+  assert.equal(await restart(edited), 3);
+});
+
+test('the command of a timer is named too', async (t) => {
+  const { cluster, wallet, restart } = await started(t);
+  await cluster.drive(wallet().later(1_000));
+  await cluster.run(50);
+  assert.match(
+    (await refusalOf(restart(edited))).message,
+    /^the command "deposit" of the timer "t"/,
+  );
+});
+
+test('accepted outcomes replace the former ones, and later commands stay protected', async (t) => {
+  withoutIdleSnapshots(t);
+  const { cluster, deposit, restart } = await started(t);
+  await deposit(1_000);
+  const { acceptOutcomesUntil = '' } = (await refusalOf(restart(edited))).details;
+  assert.equal(await restart(edited, { acceptOutcomesUntil }), 950);
+  assert.equal(await restart(edited), 950);
+  await cluster.run(2_000);
+  await deposit(1_000);
+  await refusalOf(restart(former, { acceptOutcomesUntil }));
+  assert.equal(await restart(edited, { acceptOutcomesUntil }), 1_900);
+  await assert.rejects(
+    restart(edited, { acceptOutcomesUntil: '2030-01-31 12:00' }),
+    /with its zone/,
+  );
+});
+
+test('a refused start notes no outcome of its own', async (t) => {
+  withoutIdleSnapshots(t);
+  const { deposit, restart } = await started(t);
+  const limit = t.mock.property(replayCheckLimits, 'pendingCountMax', 0);
+  await deposit(...Array<number>(300).fill(1_000));
+  limit.mock.restore();
+  await deposit(1_000);
+  await restart(former, { checkpointEntries: 0 });
+  await refusalOf(restart(edited));
+  assert.equal(await restart(former), 301_000);
+});
+
+test('in a cluster, a replica stops at a changed command, also after its start', async (t) => {
+  withoutIdleSnapshots(t);
+  const { cluster, deposit, restart } = await started(t, 3);
+  await cluster.makeLeader('a');
+  await deposit(1_000);
+  await restart(edited).catch(() => {});
+  await cluster.run(5 * electionMs);
+  const stops = cluster.seat('a').observed.filter(({ name }) => name === 'replica-stopped');
+  assert.match(String(stops[0]?.fields.error), /the command "deposit" .* another outcome/);
+  assert.equal(await restart(former), 1_000);
+});
+
+test('the files of another log, or with other bytes, refuse no start', async (t) => {
+  const [one, other] = [await started(t), await started(t)];
+  await one.deposit(7);
+  await other.cluster.run(500);
+  await other.deposit(1_000);
+  cpSync(one.folder, other.folder, { recursive: true });
+  assert.equal(await other.restart(former), 1_000);
+  writeFileSync(join(other.folder, '1-0'), 'x'.repeat(1_001));
+  writeFileSync(join(other.folder, 'notes.txt'), '');
+  assert.equal(await other.restart(former), 1_000);
+});
+
+test('outcomes that have used up their time are written at a later tick', async (t) => {
+  withoutIdleSnapshots(t);
+  const { cluster, deposit, restart } = await started(t);
+  await deposit(1);
+  const { replayCheck } = cluster.seat('a').layers?.replicas ?? assert.fail();
+  replayCheck.notBeforeMs = (cluster.seat('a').clock?.monotonicMs() ?? 0) + 500;
+  await deposit(1_000);
+  assert.equal(replayCheck.pendingCount, 1);
+  await cluster.run(600);
+  assert.equal(replayCheck.pendingCount, 0);
+  await refusalOf(restart(edited));
+});
+
+test('the files are read across their borders, and removed through an index', async (t) => {
+  const directory = temporaryDirectory(t);
+  const indexes = [1, 16_383, 16_384, 16_390, 2 ** 40];
+  new OutcomeFiles(directory, 3).write(indexes.flatMap((index, at) => [index, -at, at + 1]));
+  const files = OutcomeFiles.find(directory).get(3) ?? assert.fail();
+  assert.deepEqual(
+    indexes.map((index, at) => files.earlierHashOf(index, 2 ** 32 - at)),
+    [1, 2, 3, 4, 5],
+  );
+  assert.deepEqual([files.earlierHashOf(2, 0), files.earlierHashOf(1, 9)], [undefined, undefined]);
+  files.removeThrough(16_390);
+  await until(() => readdirSync(join(directory, 'outcomes-1')).length === 2);
+  assert.equal(files.earlierHashOf(16_390, -3), 4);
+});
+
+test('a checkpoint and the end of a partition remove their files (slow)', async (t) => {
+  const { cluster, wallet, folder } = await started(t);
+  await cluster.drive(wallet().deposit(1));
+  writeFileSync(join(folder, '9-0'), '');
+  await cluster.restart('a', { stateMachine: former, evidenceDirectory: join(folder, '..') });
+  for (let round = 0; round < 17; round++)
+    await cluster.drive(Promise.all(Array.from({ length: 1_000 }, () => wallet().deposit(1))));
+  await cluster.drive(cluster.node('a').checkpoint(1));
+  await cluster.run(1_000);
+  await until(() => readdirSync(folder).join() === '1-1');
+});
+
+test('a small state is stored soon after its last write, and keeps its log', async (t) => {
+  const { cluster, wallet, deposit, restart } = await started(t, 1, { trailingEntries: 0 });
+  await deposit(1_000);
+  await cluster.driveFailure(wallet().refuse());
+  await cluster.run(idleLimits.quietMs + 200);
+  assert.equal(await restart(edited), 1_000);
+  const { replicas, replays } = cluster.seat('a').layers ?? assert.fail();
+  const { raft, checkpoints } = replicas.partitions.get(1) ?? assert.fail();
+  assert.deepEqual([raft.log.compactedIndex, checkpoints.entries], [0, raft.log.lastIndex]);
+  assert.deepEqual(
+    [...replays.stopNotes.values()].map(({ outcomes }) => outcomes.refused.length),
+    [1],
+  );
+});
+
+test('so is a state that was replayed', async (t) => {
+  const { cluster, deposit, restart } = await started(t);
+  await deposit(1_000);
+  await restart(former);
+  await cluster.run(idleLimits.quietMs + 200);
+  assert.equal(await restart(edited), 1_000);
+});
+
+test('a listener for entryRestored still gets its replay', async (t) => {
+  const listeners = { entryRestored: t.mock.fn() };
+  const { cluster, deposit, restart } = await started(t, 1, { listeners });
+  await deposit(1, 2);
+  await cluster.run(1_000);
+  assert.deepEqual([await restart(former), listeners.entryRestored.mock.callCount()], [3, 2]);
+});
+
+test('a node stores few such states, and none that is large or busy', async (t) => {
+  const { cluster, deposit } = await started(t);
+  const bases = new Set<number | undefined>();
+  async function storedCount(writeCount: number, pauseMs: number): Promise<number> {
+    const before = bases.size;
+    for (let count = 0; count < writeCount; count++) {
+      await deposit(1);
+      await cluster.run(pauseMs);
+      bases.add(cluster.seat('a').layers?.replicas.partitions.get(1)?.storage.baseIndex);
+    }
+    return bases.size - before;
+  }
+  await storedCount(1, 0);
+  assert.equal(await storedCount(30, 100), 0);
+  const limit = t.mock.property(idleLimits, 'stateBytesMax', 1);
+  assert.equal(await storedCount(2, 500), 0);
+  limit.mock.restore();
+  assert.equal(await storedCount(40, 500), idleLimits.burstCount + 3);
+});
+
+/** The directory as a kill would leave it. */
+function killedCopy(t: TestContext, data: string): string {
+  const copy = temporaryDirectory(t);
+  cpSync(data, copy, { recursive: true, filter: (path) => !/lock/i.test(path.slice(data.length)) });
+  return copy;
+}
+
+const ledgerWith = (fee: number) =>
+  defineMachine({
+    initial: sqlite({ schema: 'CREATE TABLE deposits (cents)' }),
+    commands: {
+      deposit(db: Database, cents: number): void {
+        db.run('INSERT INTO deposits VALUES (?)', cents > 100 ? cents - fee : cents);
+      },
+    },
+    queries: { balance: (db: Database) => db.get('SELECT sum(cents) AS sum FROM deposits')?.sum },
+  }) as unknown as typeof former;
+
+for (const [store, serviceWith] of Object.entries({ memory: walletWith, SQLite: ledgerWith }))
+  for (const worker of [false, true])
+    test(`a real node with a state in ${store} refuses its start${worker ? ', in a worker thread' : ''} (slow)`, async (t) => {
+      const open = async (data: string, fee: number) => {
+        const wallet = serviceWith(fee);
+        const node = await openNode({ data, machines: { wallet }, worker, logger() {} });
+        t.after(() => node.close());
+        return node.service(wallet);
+      };
+      const data = temporaryDirectory(t);
+      const first = await open(data, 0);
+      await first.deposit(1);
+      const postponing = t.mock.method(CommitPace.prototype, 'tryPostpone', () => true);
+      await first.deposit(1_000);
+      const copy = killedCopy(t, data);
+      postponing.mock.restore();
+      const { message } = await refusalOf(open(copy, 50));
+      assert.match(message, /^the command "deposit" of "wallet" .* delete the data directory$/);
+      const again = await open(copy, 0);
+      assert.equal(await again.balance(), 1_001);
+    });
+
+test('a development node stores its state although its timers never pause (slow)', async (t) => {
+  t.mock.property(idleLimits, 'quietMs', Infinity);
+  t.mock.property(idleLimits, 'busyMs', 50);
+  const data = temporaryDirectory(t);
+  await using node = await openNode({ data, machines: { wallet: former }, logger() {} });
+  await node.service(former).deposit(1_000);
+  const hasSnapshot = () =>
+    readdirSync(data, { recursive: true }).some((name) => /snapshots.\w/.test(String(name)));
+  await until(hasSnapshot);
+});
