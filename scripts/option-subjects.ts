@@ -19,6 +19,7 @@ export const optionSubjects: Readonly<Record<keyof typeof nodeOptionTable, strin
   logger: 'state',
   evidenceDirectory: 'state',
   compareReplicas: 'state',
+  acceptOutcomesUntil: 'state',
   rebuildReplicas: 'state',
   backup: 'state',
   wal: 'adapters',

@@ -21,6 +21,7 @@ import {
   type WithInitialFields,
 } from '../ports/initial-fields.ts';
 import type { WalContents } from '../ports/wal.ts';
+import type { DistantInstance, Instance } from '../services/instance.ts';
 import { instanceOf } from '../services/machine.ts';
 import {
   baseDescriptor,
@@ -209,8 +210,12 @@ function fieldsRecord(
     async checkSnapshot(replicas, partition) {
       if (present.length === 0 || partition.snapshots.latest === undefined) return;
       const machine = machineOf(replicas, partition);
+      const instance = instanceOf(partition.machine) as
+        | Instance<unknown>
+        | DistantInstance
+        | undefined;
       const added = filled.flatMap((each) => (each.machine === machine ? each.field : []));
-      if (added.length > 0 && (await instanceOf(partition.machine)?.fillFields?.(added))) {
+      if (added.length > 0 && (await instance?.fillFields?.(added))) {
         unstored.set(partition, partition.storage.baseIndex);
         wantCheckpoint(replicas, partition);
       }

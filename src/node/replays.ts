@@ -17,7 +17,7 @@ import { partitionIdMax } from '../cluster/hash-ranges.ts';
 import { runtimeSlug } from '../ports/runtime.ts';
 import type { LogIndex } from '../raft/types.ts';
 import { type Outcomes, refusedCountMin } from '../services/commands/recent-outcomes.ts';
-import type { Instance } from '../services/instance.ts';
+import type { DistantInstance, Instance } from '../services/instance.ts';
 import { instanceOf } from '../services/machine.ts';
 import type { FieldsRecord } from './added-fields.ts';
 import type { CheckpointProgress, Partition, Replicas } from './replica/index.ts';
@@ -304,12 +304,6 @@ function noteOf({ stopNotes }: Replays, { storage }: Partition): StopNote | unde
 
 function refusedIn(note: StopNote | undefined): number {
   return note?.outcomes.refused.length ?? 0;
-}
-
-/** The proxy for the instance of a typed machine that runs in another thread. */
-export interface DistantInstance {
-  exchangeOutcomes(given: Outcomes | undefined): Promise<Outcomes | undefined>;
-  fillFields(fields: readonly string[]): Promise<number | undefined>;
 }
 
 /** `exchangeOutcomes` for a partition's machine, which may run in another thread. */

@@ -164,7 +164,7 @@ export function isSecret(value: unknown): value is string {
 }
 
 const secret: Codec<string> = {
-  write: text.write,
+  write: (writer, value) => text.write(writer, value),
   read(reader) {
     const value = text.read(reader);
     if (isSecret(value)) return value;

@@ -8,7 +8,7 @@ import { type TestContext, test } from 'node:test';
 import {
   type CommandContext,
   defineMachine,
-  type KommanderError,
+  isKommanderError,
   type NodeOptions,
   openNode,
 } from '../../src/index.ts';
@@ -31,7 +31,7 @@ function walletWith(fee: number) {
       },
       later: (_state, cents: number, { setTimer }: CommandContext): void =>
         setTimer('t', { afterMs: 1 }, 'deposit', cents),
-      refuse: (_state, _input: undefined, { refuse }): void => refuse('NO'),
+      refuse: (_state, _input: undefined, { refuse }) => refuse('NO'),
     },
     queries: { balance: (state) => state.cents },
   });
@@ -53,11 +53,11 @@ async function started(t: TestContext, nodes = 1, settings: Partial<NodeOptions>
     cluster,
     wallet,
     folder: join(directory, 'a', 'outcomes-1'),
-    async deposit(...amounts: number[]) {
+    deposit: async (...amounts: number[]) => {
       for (const cents of amounts) await cluster.drive(wallet().deposit(cents));
     },
     /** Kills "a", and gives the balance after its start. */
-    async restart(code: typeof former, more?: Partial<NodeOptions>) {
+    restart: async (code: typeof former, more?: Partial<NodeOptions>) => {
       service = code;
       await cluster.restart('a', { ...optionsOf('a'), ...more });
       return await cluster.drive(wallet().balance());
@@ -65,10 +65,11 @@ async function started(t: TestContext, nodes = 1, settings: Partial<NodeOptions>
   };
 }
 
-const refusalOf = (start: Promise<unknown>): Promise<KommanderError<'APPLY_FAILED'>> =>
+const refusalOf = (start: Promise<unknown>) =>
   start.then(
     () => assert.fail('the start has passed'),
-    (error: KommanderError<'APPLY_FAILED'>) => error,
+    (error: unknown) =>
+      isKommanderError(error, 'APPLY_FAILED') ? error : assert.fail(String(error)),
   );
 const withoutIdleSnapshots = (t: TestContext) => t.mock.property(idleLimits, 'stateBytesMax', -1);
 

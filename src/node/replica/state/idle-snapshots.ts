@@ -1,6 +1,9 @@
 // What a node keeps in order to store small states soon after their last writes.
 
-/** The commands of a partition that no snapshot has. Times are on the monotonic clock. */
+/**
+ * The commands of a partition that no snapshot has. Times are on the monotonic clock.
+ * @owner replica/snapshots
+ */
 export interface Unsaved {
   readonly firstMs: number;
   lastMs: number;
