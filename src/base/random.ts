@@ -17,10 +17,17 @@ export function seededRandom(seed: number): Random {
   // The upper half is spread out, so that neither -1 and 0 nor seeds with equal halves give the
   // same stream.
   const nextSeed = splitmix32(seed ^ Math.imul(Math.floor(seed / 0x1_0000_0000), 0x9e37_79b1));
-  let a = nextSeed();
-  let b = nextSeed();
-  let c = nextSeed();
-  let d = nextSeed();
+  return xoshiro([nextSeed(), nextSeed(), nextSeed(), nextSeed()]);
+}
+
+/** Opens a stream with the first 16 bytes of a hash. Unlike a number, they fill the whole state. */
+export function randomFrom(seed: Uint8Array): Random {
+  const words = new DataView(seed.buffer, seed.byteOffset, 16);
+  return xoshiro([words.getInt32(0), words.getInt32(4), words.getInt32(8), words.getInt32(12)]);
+}
+
+function xoshiro(state: readonly [number, number, number, number]): Random {
+  let [a, b, c, d] = state;
 
   function next(): number {
     const result = Math.imul(rotateLeft(Math.imul(b, 5), 7), 9) >>> 0;

@@ -2,6 +2,7 @@
 // observer must not block or throw; what it throws is ignored.
 
 import { withJsonForm } from '../base/error-json.ts';
+import { withHostSources } from '../base/sources.ts';
 import { onRejection } from '../base/thenables.ts';
 
 /**
@@ -28,7 +29,9 @@ export const silentObserver: Observer = () => {};
 export function guardedObserver(observer: (event: ObservedEvent) => unknown): Observer {
   return (event) => {
     try {
-      onRejection(observer(readyForJson(event)), () => {});
+      // An event may arise within a command, and on one replica only.
+      const returned = withHostSources(() => observer(readyForJson(event)));
+      onRejection(returned, () => {});
     } catch {
       // There is no other observer to report it to.
     }

@@ -3,12 +3,13 @@
 
 import { invalidArgument } from '../base/errors.ts';
 import { timerMsMax } from '../base/option-table.ts';
+import { withHostSources } from '../base/sources.ts';
 import type { Clock, Timer } from '../ports/clock.ts';
 
 /** The real time of this host. Timers do not keep the process alive and never fire early. */
 export const systemClock: Clock = {
   monotonicMs: () => performance.now(),
-  wallMs: () => Date.now(),
+  wallMs: () => withHostSources(dateNow),
   setTimer,
   defer: (callback) => {
     setImmediate(callback);
@@ -26,6 +27,10 @@ export const foregroundTimers: Pick<Clock, 'setTimer'> = {
     return { cancel: () => clearTimeout(timeout) };
   },
 };
+
+function dateNow(): number {
+  return Date.now();
+}
 
 function setTimer(delayMs: number, callback: () => void): Timer {
   if (!(Number.isFinite(delayMs) && delayMs >= 0))

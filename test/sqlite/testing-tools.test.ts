@@ -27,7 +27,7 @@ test('checkMachine compares databases, and allows a refusal after a change (slow
   });
   const stamps = defineMachine({
     initial: sqlite({ schema: 'CREATE TABLE stamps (at INTEGER)' }),
-    commands: { stamp: (db) => void db.run('INSERT INTO stamps VALUES (?)', Date.now()) },
+    commands: { stamp: (db) => void db.run('INSERT INTO stamps VALUES (?)', performance.now()) },
   });
   await assert.rejects(
     checkMachine(stamps, { commands: [{ name: 'stamp', input: undefined }] }),

@@ -1,6 +1,7 @@
 // What the client does only in Node.js, with undici, the library beneath its `fetch` and
 // `WebSocket`. A bundle for a browser gets `without-undici.ts` instead.
 
+import { withHostSources } from '../../base/sources.ts';
 import { socketProtocol } from '../protocol/socket.ts';
 import { type Message, type Reply, type SentRequest, WholeReply } from './replies.ts';
 
@@ -125,7 +126,7 @@ export function tryOpenSocket(url: string): readonly [WebSocket, Handle] | undef
     ?.getBuiltinModule?.('node:diagnostics_channel')
     .channel('undici:client:sendHeaders');
   if (channel === undefined) return undefined;
-  const mark = crypto.randomUUID();
+  const mark = withHostSources(() => crypto.randomUUID());
   const handle: Handle = { release: () => channel.unsubscribe(find) };
   function find({ headers, socket }: SentHeaders): void {
     if (!String(headers).includes(mark)) return;

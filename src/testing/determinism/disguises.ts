@@ -3,15 +3,16 @@
 // that each have another "disguise": a fake clock and fake random numbers. The disguise also
 // records which of these functions the machine has called.
 //
-// While a check runs, globals such as `Date.now` and `Math.random` are replaced by proxies. An
-// `AsyncLocalStorage` tells the proxies whether a machine is calling. All other code of the process
-// gets the true values from them.
+// While a check runs, the disguises are the sources (`base/sources.ts`) of all code that has none
+// of its own, as a command has. An `AsyncLocalStorage` tells whether a machine is calling. All
+// other code of the process gets the true values.
 
 import { AsyncLocalStorage } from 'node:async_hooks';
-import crypto from 'node:crypto';
 import { syncBuiltinESMExports } from 'node:module';
 import process from 'node:process';
 import { type Random, seededRandom } from '../../base/random.ts';
+import { type Reader, type Sources, sourceState, useSources } from '../../base/sources.ts';
+import { wrapGlobalSources } from '../../time/global-sources.ts';
 
 /**
  * Which fake values a disguise gives. `low` and `high` give extremes, so that a test such as
@@ -48,7 +49,6 @@ interface MachineCall {
   isOver: boolean;
 }
 
-type AnyFunction = (...args: never[]) => unknown;
 type Fake = (machineCall: MachineCall, real: unknown, args: readonly unknown[]) => unknown;
 
 /**
@@ -71,11 +71,16 @@ export function newDisguise(bias: Bias): Disguise {
 
 /** Replaces the global functions, which `disguised` needs, until `work` has ended. */
 export async function withDisguises<Value>(work: () => Promise<Value>): Promise<Value> {
-  if (replaced.userCount++ === 0) replaceSources();
+  if (replaced.userCount++ === 0) {
+    wrapGlobalSources();
+    setBackground(disguisedSources);
+    replaceStopwatches();
+  }
   try {
     return await work();
   } finally {
     if (--replaced.userCount === 0) {
+      setBackground(undefined);
       for (const undo of replaced.undoings.splice(0)) undo();
       syncBuiltinESMExports();
       machineCalls.disable();
@@ -97,69 +102,64 @@ export async function disguised<Value>(
   }
 }
 
-function replaceSources(): void {
-  const clock = (owner: object, name: string, fake: Fake): void =>
-    replaceFunction(owner, { name, kind: 'clock' }, fake);
-  const randomness = (owner: object, name: string, fake: Fake): void =>
-    replaceFunction(owner, { name, kind: 'randomness' }, fake);
-  clock(Date, 'Date.now', (machineCall, real) => fakeTimeMs(machineCall, Number(real)));
-  clock(performance, 'performance.now', (machineCall, real) =>
+/** What `crypto` gives in place of its real value. The other functions are only recorded. */
+const fakeSecrets: Readonly<Record<string, Fake>> = {
+  'crypto.randomInt': fakeInteger,
+  'crypto.randomUUID': fakeId,
+  'crypto.randomBytes': fakeBytes,
+  'crypto.getRandomValues': fakeBytes,
+};
+
+const disguisedSources: Sources = {
+  timeMs(name, reader) {
+    const machineCall = noteRead({ name, kind: 'clock' }, reader);
+    return machineCall && fakeTimeMs(machineCall, machineCalls.exit(Date.now));
+  },
+  fraction(name, reader) {
+    const machineCall = noteRead({ name, kind: 'randomness' }, reader);
+    return machineCall === undefined || machineCall.isGentle
+      ? undefined
+      : fakeFraction(machineCall);
+  },
+  secret(name, reader, draw, args) {
+    const real = draw();
+    const machineCall = noteRead({ name, kind: 'randomness' }, reader);
+    const fake = fakeSecrets[name];
+    return machineCall && fake ? fake(machineCall, real, args) : real;
+  },
+};
+
+function setBackground(sources: Sources | undefined): void {
+  sourceState.background = sources;
+  useSources(undefined);
+}
+
+/** A node leaves these clocks real even in a command, because loggers and metrics need them. */
+function replaceStopwatches(): void {
+  replaceClock(performance, 'performance.now', (machineCall, real) =>
     fakeTimeMs(machineCall, Number(real)),
   );
-  clock(
+  replaceClock(
     process,
     'process.uptime',
     (machineCall, real) => fakeTimeMs(machineCall, 1_000 * Number(real)) / 1_000,
   );
-  clock(process.hrtime, 'process.hrtime.bigint', (machineCall, real) =>
+  replaceClock(process.hrtime, 'process.hrtime.bigint', (machineCall, real) =>
     machineCall.isGentle ? real : BigInt(fakeTimeMs(machineCall, 0)) * 1_000_000n,
   );
-  clock(process, 'process.hrtime', (_machineCall, real) => real);
-  randomness(Math, 'Math.random', (machineCall, real) =>
-    machineCall.isGentle ? real : fakeFraction(machineCall),
-  );
-  randomness(crypto, 'crypto.randomInt', fakeInteger);
-  for (const owner of [crypto, crypto.webcrypto]) randomness(owner, 'crypto.randomUUID', fakeId);
-  randomness(crypto, 'crypto.randomBytes', fakeBytes);
-  randomness(crypto, 'crypto.randomFillSync', (_machineCall, real) => real);
-  randomness(crypto.webcrypto, 'crypto.getRandomValues', fakeBytes);
-  replaceDate();
+  replaceClock(process, 'process.hrtime', (_machineCall, real) => real);
   // A program that has imported one of them by its name gets the replacement too.
   syncBuiltinESMExports();
 }
 
-function replaceFunction(
-  owner: object,
-  source: Omit<NondeterministicCall, 'caller'>,
-  fake: Fake,
-): void {
-  const key = source.name.slice(source.name.lastIndexOf('.') + 1);
+function replaceClock(owner: object, name: string, fake: Fake): void {
+  const key = name.slice(name.lastIndexOf('.') + 1);
   function apply(target: () => unknown, self: unknown, args: unknown[]): unknown {
     const real: unknown = Reflect.apply(target, self, args);
-    const machineCall = noteRead(source, apply);
+    const machineCall = noteRead({ name, kind: 'clock' }, apply);
     return machineCall === undefined ? real : fake(machineCall, real, args);
   }
-  replace(owner, key, new Proxy(Reflect.get(owner, key) as () => unknown, { apply }));
-}
-
-function replaceDate(): void {
-  function construct(target: DateConstructor, args: unknown[], subclass: AnyFunction): Date {
-    const date = Reflect.construct(target, args, subclass) as Date;
-    const machineCall =
-      args.length === 0 && noteRead({ name: 'new Date', kind: 'clock' }, construct);
-    if (machineCall) date.setTime(fakeTimeMs(machineCall, date.getTime()));
-    return date;
-  }
-  function apply(target: DateConstructor): string {
-    const machineCall = noteRead({ name: 'Date', kind: 'clock' }, apply);
-    return machineCall === undefined ? target() : String(new target(fakeTimeMs(machineCall, 0)));
-  }
-  const fakeDate = new Proxy(Date, { construct, apply });
-  replace(Date.prototype, 'constructor', fakeDate);
-  replace(globalThis, 'Date', fakeDate);
-}
-
-function replace(owner: object, key: string, value: unknown): void {
+  const value = new Proxy(Reflect.get(owner, key) as () => unknown, { apply });
   const before = Object.getOwnPropertyDescriptor(owner, key);
   Reflect.defineProperty(owner, key, { value, writable: true, configurable: true });
   replaced.undoings.push(() => {
@@ -173,7 +173,7 @@ function replace(owner: object, key: string, value: unknown): void {
 /** @returns the call of a machine that reads the source; undefined if other code does */
 function noteRead(
   source: Omit<NondeterministicCall, 'caller'>,
-  trap: AnyFunction,
+  trap: Reader,
 ): MachineCall | undefined {
   const machineCall = machineCalls.getStore();
   if (machineCall === undefined || machineCall.isOver) return undefined;

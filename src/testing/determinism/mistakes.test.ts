@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { randomBytes, randomInt, randomUUID } from 'node:crypto';
 import { test } from 'node:test';
+import { withHostSources } from '../../base/sources.ts';
 import type { Codec, StateMachine } from '../../ports/state-machine.ts';
 import { defineMachine, type Machine } from '../../services/machine.ts';
 import { dataCodec } from '../../services/table/data-codec.ts';
@@ -30,6 +31,11 @@ function listWith(mark: () => unknown, query: Reader = () => 0): List {
     },
     queries: { query },
   });
+}
+
+/** As a machine of bytes would, it gets the `Date` and the `Math.random` of the host. */
+function unguardedListWith(mark: () => unknown): List {
+  return listWith(() => withHostSources(mark));
 }
 
 async function checked(list: List, read: Reader = () => 0): Promise<string> {
@@ -85,7 +91,7 @@ test('a source that reaches the state is named, with its caller and the path (sl
   for (const [name, mark] of sources) {
     const inInitial = defineMachine({ initial: () => ({ ...initial(), at: mark() }), apply() {} });
     for (const check of [checked, contracted]) {
-      const message = await check(listWith(mark));
+      const message = await check((/Date|Math/.test(name) ? unguardedListWith : listWith)(mark));
       assert.match(message, new RegExp(`calls ${name}\\(\\) at .*mistakes\\.test\\.ts`));
       assert.match(message, /differ at \$\.marks\.get\('last'\)/);
       assert.match(await check(inInitial as never), /from the beginning.* at \$\.at/);
@@ -94,7 +100,7 @@ test('a source that reaches the state is named, with its caller and the path (sl
 });
 
 test('a simulation names the source, whether its replicas have differed or not (slow)', async () => {
-  const rare = await simulated(listWith(() => Math.random() < 1e-12));
+  const rare = await simulated(unguardedListWith(() => Math.random() < 1e-12));
   assert.match(rare, /depends on randomness\n.*\$\.marks\.get\('last'\)/);
   assert.match(await simulated(listWith(() => randomUUID())), /it calls crypto\.randomUUID\(\)/);
 });

@@ -76,7 +76,7 @@ test('the mistakes of timers, and of queries with a schema, are found', async ()
     initial,
     commands: {
       later: (_state, name: string, { setTimer }) => setTimer('', { afterMs: 9 }, name),
-      stamp: (state) => state.log.push(Date.now()),
+      stamp: (state) => state.log.push(performance.now()),
       crash: (state) => (state.log[5] as number).toFixed(),
       add: (state, item: number) => state.log.push(item),
     },
