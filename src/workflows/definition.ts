@@ -191,8 +191,8 @@ export interface Workflow<Input = never, Result = unknown> extends WorkflowOptio
 }
 
 /**
- * Defines a workflow. `body` runs again whenever another worker resumes a run, so all I/O, time and
- * randomness belong in its steps.
+ * Defines a workflow. `body` runs again whenever another worker resumes a run, so all I/O, and
+ * the random functions of `crypto`, belong in its steps.
  *
  * @throws INVALID_OPTION, INVALID_ARGUMENT
  */

@@ -3,6 +3,7 @@
 
 import { randomUUID } from 'node:crypto';
 import * as v from 'valibot';
+import { withHostSources } from '../base/sources.ts';
 import type { Client } from '../client/with-recipes.ts';
 import { isKommanderError, KommanderError, type KommanderNode } from '../index.ts';
 import type { Workflows } from './api.ts';
@@ -48,7 +49,7 @@ export function openWorkflows(source: KommanderNode | Client): Workflows {
    * the service need not remember that id after the run.
    */
   function startInputOf(workflow: Workflow | string, id: string | undefined): Start {
-    const runName = runNameOf(workflow, id ?? randomUUID());
+    const runName = runNameOf(workflow, id ?? withHostSources(randomUUID));
     if (id === undefined) return { ...runName, idLifetimeMs: 0 };
     const lifetime = typeof workflow === 'string' ? undefined : workflow.idLifetime;
     return lifetime === undefined ? runName : { ...runName, idLifetimeMs: msOf(lifetime) };

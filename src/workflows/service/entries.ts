@@ -75,7 +75,10 @@ export interface Change {
   readonly version?: number | undefined;
   /** The key of a call, or the id of a child. */
   readonly key?: string | undefined;
-  /** When a wait ends. A worker may give `afterMs` instead. */
+  /**
+   * When a wait ends. A worker may give `afterMs` instead. In an outcome from a worker, it is the
+   * time that the function has got with it, before the service could give the entry its `atMs`.
+   */
   readonly dueMs?: number | undefined;
   readonly afterMs?: number | undefined;
   readonly hasUndo?: boolean | undefined;

@@ -15,3 +15,8 @@ export function keyBaseOf(run: Run): string {
 export function keyBaseFrom(origin: string): string {
   return createHash('sha256').update(origin).digest('hex').slice(0, 32);
 }
+
+/** The time in a run's `uid` or `stamp`: the first 48 bits of a UUID of version 7. */
+export function timeInId(id: string): number {
+  return Number.parseInt(id.replace('-', '').slice(0, 12), 16);
+}

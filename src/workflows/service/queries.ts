@@ -5,6 +5,7 @@ import { query, unchecked } from '../../index.ts';
 import { markBuffers } from '../buffers.ts';
 import { recalledId } from './ids.ts';
 import { inputs, listing } from './inputs.ts';
+import { timeInId } from './key-base.ts';
 import { runAt } from './shard-runs.ts';
 import { queueOf } from './signals.ts';
 import { type AnyShard, keyOf, type Run, type RunName, type Shards, shardOf } from './state.ts';
@@ -67,7 +68,10 @@ export const queries = {
   timeline: timelineQuery(1),
   script: query(
     inputs.named,
-    ofRun((run) => markBuffers({ ...scriptOf(run), queue: queueOf(run) })),
+    ofRun((run) => {
+      const beganAtMs = timeInId((run.continuation ?? run).uid);
+      return markBuffers({ ...scriptOf(run), beganAtMs, queue: queueOf(run) });
+    }),
   ),
   progress: query(inputs.named, (state: Shards, name, { timeMs }) =>
     markBuffers(progressOf(state, keyOf(name), timeMs)),

@@ -3,6 +3,7 @@
 
 import type { Problem } from '../problems.ts';
 import { type Entry, isEffectNote, isNote, isStop, isUndo } from './entries.ts';
+import { timeInId } from './key-base.ts';
 import { refusalOfRetry } from './run-commands.ts';
 import { type AnyShard, nameOf, type Run, type RunName } from './state.ts';
 import { detailsOf, type RunDetails, type StepSummary } from './views.ts';
@@ -118,10 +119,9 @@ export function timelineOf(
  * stamp, and that is a UUID of version 7, whose first 48 bits are its time.
  */
 function beginningsOf({ uid, stamp, continuation, startedAtMs }: Run): Beginnings {
-  const timeOf = (id: string): number => Number.parseInt(id.replace('-', '').slice(0, 12), 16);
   return {
-    firstMs: continuation === undefined ? startedAtMs : timeOf(continuation.uid),
-    retriedMs: stamp === (continuation?.uid ?? uid) ? undefined : timeOf(stamp),
+    firstMs: continuation === undefined ? startedAtMs : timeInId(continuation.uid),
+    retriedMs: stamp === (continuation?.uid ?? uid) ? undefined : timeInId(stamp),
   };
 }
 

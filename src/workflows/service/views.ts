@@ -134,6 +134,8 @@ export interface Script extends HistoryTail {
   readonly stamp: string;
   readonly input?: unknown;
   readonly repeats?: ReadonlyMap<string, number> | undefined;
+  /** When the present history began. Only the query has it, as sessions store a claim. */
+  readonly beganAtMs?: number | undefined;
 }
 
 /** Tells a worker which version of the service it talks to. Version 1 leaves both fields out. */
@@ -293,7 +295,7 @@ function withEntry(before: StepSummary, entry: Entry): StepSummary {
     kind,
     status: state,
     sinceMs: entry.atMs,
-    dueMs: entry.dueMs,
+    dueMs: isFinal(entry) ? undefined : entry.dueMs,
     target:
       kind === 'signal' && state === 'done' ? entry.target : (before.target ?? targetOf(entry)),
     failureCount: before.failureCount + Number(error !== undefined),

@@ -13,7 +13,7 @@ import { problemOf } from '../problems.ts';
 import { hasRule } from '../service/earlier/rules.ts';
 import { noteOf } from '../service/entries.ts';
 import type { Save } from '../service/inputs.ts';
-import { isEnd } from '../service/state.ts';
+import { isEnd, nameOf } from '../service/state.ts';
 import { type ClaimedRun, type HistoryTail, versionIn } from '../service/views.ts';
 import type { Saved } from '../service/worker-commands.ts';
 import { errorAt } from './error-reports.ts';
@@ -23,6 +23,7 @@ import { type Next, Planner } from './planner.ts';
 import { unreadNotesOf } from './races/borrowed-signals.ts';
 import { checkHeldSignals } from './races/held-signals.ts';
 import { Replay } from './replay.ts';
+import { lacksBeginning } from './run-sources.ts';
 import { Steps } from './steps.ts';
 import { Unsaved } from './unsaved.ts';
 
@@ -227,6 +228,12 @@ export class Execution implements Hold {
       for (const entry of entries) replay.addEntry(entry);
       // The service has a queued signal or an overdue timer, which only a write can fetch.
       if (tail.hasBacklog) this.#hasNewInput = true;
+    }
+    if (replay.invocation.isUnstarted && lacksBeginning(replay.script, replay.records.entries[0])) {
+      const name = nameOf(this.claim.run);
+      const script = await this.#withRetries(() => this.host.link.service.script(name));
+      if (script?.stamp !== this.claim.stamp) return this.loseLease('it was removed or retried');
+      replay.script = { ...replay.script, beganAtMs: script.beganAtMs };
     }
     await this.#advance();
   }

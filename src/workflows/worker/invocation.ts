@@ -26,6 +26,7 @@ import { Guards } from './guards.ts';
 import { SignalWaits } from './races/signal-waits.ts';
 import type { HistoryEntry, Records } from './records.ts';
 import { catchUnhandled } from './rounds.ts';
+import { isUnderWay, RunSources } from './run-sources.ts';
 import {
   checkName,
   concurrencyWaitName,
@@ -95,7 +96,8 @@ export class Invocation {
 
   readonly #replay: Replayed;
   /** Observes the function's promises, to tell which are awaited and which have lost a race. */
-  readonly #tracer = new Tracer(() => this.#checkHandled());
+  readonly #tracer: Tracer;
+  readonly #sources: RunSources;
   /** The outcomes in the history that the function has yet to get, in order. */
   readonly #undelivered = new Map<string, Change>();
   /** The errors that the function has been given, and the names of their steps. */
@@ -103,11 +105,15 @@ export class Invocation {
   /** The tasks that nothing awaited when their outcomes came. */
   readonly #unawaited: RequestedTask[] = [];
   #kindMismatch: string | undefined;
+  /** Why the run is stuck, if its function has called a random function of `crypto`. */
+  #refusedDraw: string | undefined;
 
   constructor(replay: Replayed, searched?: ExtraItems) {
     const { records } = replay;
     this.#replay = replay;
     this.records = records;
+    this.#sources = new RunSources(replay, (error) => this.#refuseDraw(error));
+    this.#tracer = new Tracer(() => this.#checkHandled(), this.#sources);
     this.extraItems = new ExtraItems(searched);
     this.guards = new Guards(this, replay.workflow, replay.assumedGuards);
     this.signalWaits = new SignalWaits(records, this.open, this.#tracer);
@@ -119,6 +125,11 @@ export class Invocation {
   /** Why the run fails, if the function has thrown or has misused `flow`. */
   get failure(): Failure | undefined {
     return this.#replay.usageError ?? this.thrown;
+  }
+
+  /** Whether the function has yet to be called. */
+  get isUnstarted(): boolean {
+    return this.#tracer.round === 0;
   }
 
   /** Whether the function has ended, in whatever way. */
@@ -135,7 +146,7 @@ export class Invocation {
   /** Starts the function if need be, and delivers outcomes until none fits an open task. */
   async deliverOutcomes(): Promise<void> {
     const tracer = this.#tracer;
-    if (tracer.round === 0) await tracer.runRound(() => tracer.start(() => this.#run()));
+    if (this.isUnstarted) await tracer.runRound(() => tracer.start(() => this.#run()));
     while (!this.isFinished || this.#mayHaveEndedEarly()) {
       const entry = this.#nextOutcome();
       if (entry !== undefined && !this.#isListed(entry)) break;
@@ -163,12 +174,12 @@ export class Invocation {
     const problem =
       this.#kindMismatch ??
       `the run has "${missing}" in its history, but the code ${this.#describeCodeAction()}`;
-    return `${problem}. Either a deployment has changed the workflow: put the step or signal back, list the step in the option removed, or guard a new one with flow.hasPassed. A step that has moved, even under a new name, would then run twice or never: keep its old position for these runs, and choose by a new field of the input. Or the function depends on something outside of its steps, such as Date.now`;
+    return `${problem}. Either a deployment has changed the workflow: put the step or signal back, list the step in the option removed, or guard a new one with flow.hasPassed. A step that has moved, even under a new name, would then run twice or never: keep its old position for these runs, and choose by a new field of the input. Or the function depends on something outside of its steps, such as a variable or performance.now`;
   }
 
   /** Why the run must be stuck: the code does not fit the history, or the rules have no answer. */
   stuckReason(): string | undefined {
-    const mismatch = this.historyMismatch();
+    const mismatch = this.#refusedDraw ?? this.historyMismatch();
     if (mismatch !== undefined || this.records.stop !== undefined) return mismatch;
     return this.signalWaits.stuckReason ?? this.guards.stuckReason();
   }
@@ -215,6 +226,13 @@ export class Invocation {
     const hasOwnError = usageError !== undefined || (this.thrown && !this.thrown.target);
     const mayDiffer = !!workflow.removed?.length || this.extraItems.candidates.length > 0;
     return this.unaskedNames.size > 0 && mayDiffer && !hasOwnError;
+  }
+
+  /** A failure would undo the work of a run that a corrected deployment can complete. */
+  #refuseDraw(error: Error): void {
+    if (!isUnderWay(this.#replay.script, this.records.entries)) this.#replay.fail(error);
+    else
+      this.#refusedDraw ??= `${error.message}. The run goes on after a deployment without this call. A new step needs flow.hasPassed, and a run that has passed it can use flow.id`;
   }
 
   /** Fails the run if a branch of its function has thrown, and nothing awaits that branch. */
@@ -401,6 +419,7 @@ export class Invocation {
     const { pendingResult } = asked;
     const { position } = must(this.records.get(name), 'an outcome is in the history');
     this.seenLength = Math.max(this.seenLength, position + 1);
+    this.#sources.noteOutcome(outcome);
     this.open.delete(name);
     this.#undelivered.delete(name);
     if (pendingResult.trace.lastRound === undefined && !hasLost(asked)) this.#unawaited.push(asked);

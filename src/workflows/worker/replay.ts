@@ -21,7 +21,7 @@ type GuardAnswer = readonly [name: string, hasPassed: boolean];
 /** One run's history, and the present call of its function. */
 export class Replay implements Replayed {
   readonly workflow: Workflow;
-  readonly script: Script;
+  script: Script;
   readonly records = new Records();
   /** Answers of `hasPassed` that replace those which follow from the history. */
   readonly assumedGuards: Map<string, boolean>;

@@ -23,6 +23,11 @@ export function runAsOwner<Result>(owner: object, call: () => Result): Result {
   return presentOwner.run(owner, call);
 }
 
+/** The owner of the code that runs. */
+export function runningOwner(): object | undefined {
+  return presentOwner.getStore();
+}
+
 /**
  * Calls `onCaught` for a rejection that is left unhandled.
  *

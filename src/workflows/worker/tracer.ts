@@ -2,7 +2,7 @@
 // `await` from an awaited step, and a wait that has lost a race from one that is still awaited. A
 // `Trace` is the record of one promise (`traces.ts`).
 //
-// Nothing global is patched. Each promise that the function creates gets a prototype that observes
+// `Promise` is not patched. Each promise that the function creates gets a prototype that observes
 // its use. By the ECMAScript specification, `await` reads a promise's `constructor` and calls
 // nothing, while a combinator such as `Promise.race` reads it and then calls `then`. One call of a
 // combinator is a "contest". V8's promise hooks tell which function uses the promise. A runtime
@@ -10,9 +10,10 @@
 // them by `then`.
 
 import { must } from '../../base/assert.ts';
+import { type Sources, useSources } from '../../base/sources.ts';
 import { Microtask } from './microtask.ts';
 import { type Caller, callerOf, PromiseHooks } from './promise-hooks.ts';
-import { catchUnhandled, microtasksDrained, runAsOwner } from './rounds.ts';
+import { catchUnhandled, microtasksDrained, runAsOwner, runningOwner } from './rounds.ts';
 import { isUnused, newTrace, standingOf, type Trace } from './traces.ts';
 
 /** The promise of a step or wait, and what settles it. */
@@ -47,7 +48,30 @@ const hookState: {
   read: Marked | undefined;
   /** This file itself is using a promise, and that use must not be traced. */
   isQuiet: boolean;
-} = { work: undefined, read: undefined, isQuiet: false };
+  /** The rounds that are under way in a runtime without the hooks. */
+  unhookedCount: number;
+} = { work: undefined, read: undefined, isQuiet: false, unhookedCount: 0 };
+
+/** Other code runs between the microtasks of a function, so each of them has the sources anew. */
+function setWork(work: typeof hookState.work): void {
+  if (work !== undefined || hookState.work !== undefined) useSources(work?.tracer.sources);
+  hookState.work = work;
+}
+
+/** Without the hooks, these serve whole rounds, and the async context tells whose code runs. */
+const sourcesOfOwner: Sources = {
+  timeMs: (name, reader) => ownSources()?.timeMs(name, reader),
+  fraction: (name, reader) => ownSources()?.fraction(name, reader),
+  secret(name, reader, draw, args) {
+    const sources = ownSources();
+    return sources === undefined ? draw() : sources.secret(name, reader, draw, args);
+  },
+};
+
+function ownSources(): Sources | undefined {
+  const owner = runningOwner();
+  return owner instanceof Tracer && owner.isInRound ? owner.sources : undefined;
+}
 
 const hooks = new PromiseHooks({
   init: onInit,
@@ -66,6 +90,8 @@ export class Tracer {
   /** The function may use `flow` only during a round. */
   isInRound = false;
   readonly root: Trace = newTrace('root');
+  /** The clock and the random numbers of the function. */
+  readonly sources: Sources | undefined;
   /**
    * The combinator callbacks that have been called. A combinator passes the same deciding callback
    * to all its inputs, so a callback in this set means that its contest is decided.
@@ -81,7 +107,8 @@ export class Tracer {
   readonly #onRejected: (() => void) | undefined;
 
   /** @param onRejected is called for a rejection between two rounds that nothing has used */
-  constructor(onRejected?: () => void) {
+  constructor(onRejected?: () => void, sources?: Sources) {
+    this.sources = sources;
     this.#onRejected = onRejected;
   }
 
@@ -104,13 +131,16 @@ export class Tracer {
         )
       : undefined;
     try {
-      if (!this.#lacksHooks) hookState.work = { tracer: this, microtask: new Microtask(this.root) };
-      begin();
-      hookState.work = undefined;
+      if (!this.#lacksHooks) setWork({ tracer: this, microtask: new Microtask(this.root) });
+      else if (hookState.unhookedCount++ === 0) useSources(sourcesOfOwner);
+      if (this.#lacksHooks) runAsOwner(this, begin);
+      else begin();
+      setWork(undefined);
       await microtasksDrained();
       if (this.#catchUnusedRejections()) await microtasksDrained();
     } finally {
-      hookState.work = undefined;
+      setWork(undefined);
+      if (this.#lacksHooks && --hookState.unhookedCount === 0) useSources(undefined);
       this.isInRound = false;
       hooks.release();
       if (release !== undefined) await release();
@@ -138,7 +168,7 @@ export class Tracer {
 
   /** Calls the `async` function that runs the workflow, and for which the worker itself waits. */
   start(call: () => Promise<unknown>): void {
-    const promise: Marked = this.#lacksHooks ? runAsOwner(this, call) : this.enter(call);
+    const promise: Marked = this.enter(call);
     promise[markKey]?.trace.uses.push({ kind: 'await', by: this.root });
   }
 
@@ -299,13 +329,15 @@ function callerOfInit(): Caller {
 function onBefore(promise: Marked): void {
   const mark = promise[markKey];
   hookState.read = undefined;
-  hookState.work = mark?.tracer.isInRound
-    ? { tracer: mark.tracer, microtask: new Microtask(mark.trace) }
-    : undefined;
+  setWork(
+    mark?.tracer.isInRound
+      ? { tracer: mark.tracer, microtask: new Microtask(mark.trace) }
+      : undefined,
+  );
 }
 
 function onAfter(): void {
-  hookState.work = undefined;
+  setWork(undefined);
 }
 
 function onSettled(promise: Marked): void {

@@ -2,7 +2,7 @@
 // and that the service has not stored yet. They make up the next write, so their size is bounded.
 
 import { hasRule } from '../service/earlier/rules.ts';
-import { type Change, isUndo } from '../service/entries.ts';
+import { type Change, isOutcome, isUndo } from '../service/entries.ts';
 import { limits } from '../service/state.ts';
 import type { Hold } from './hold.ts';
 import type { Replay } from './replay.ts';
@@ -31,7 +31,7 @@ export class Unsaved {
 
   /** Adds a change to the history that the function sees, and to the next write. */
   record(original: Change): void {
-    const change = this.#asStored(original);
+    const change = this.#withTime(this.#asStored(original));
     this.#replay.addEntry(change);
     this.#changes.push(change);
     this.#size += change.size;
@@ -41,6 +41,12 @@ export class Unsaved {
   clear(): void {
     this.#changes = [];
     this.#size = 0;
+  }
+
+  /** The function gets an outcome before it is stored, and must see the same time in a replay. */
+  #withTime(change: Change): Change {
+    if (!isOutcome(change) || isUndo(change.name)) return change;
+    return { ...change, dueMs: Math.floor(this.#hold.host.link.clock.wallMs()) };
   }
 
   #asStored(change: Change): Change {
