@@ -21,8 +21,6 @@ import {
   type WithInitialFields,
 } from '../ports/initial-fields.ts';
 import type { WalContents } from '../ports/wal.ts';
-import type { DistantInstance, Instance } from '../services/instance.ts';
-import { instanceOf } from '../services/machine.ts';
 import {
   baseDescriptor,
   type Partition,
@@ -82,9 +80,14 @@ export function fieldsOfMachines(settings: NodeSettings): MachineFields[] {
 export interface FieldsRecord {
   /**
    * Called at the start, when a partition has its stored snapshot.
+   * @param fill gives the state those of these fields that it lacks, and counts them
    * @throws INVALID_OPTION the state lacks a field for which the record does not vouch
    */
-  checkSnapshot(replicas: Replicas, partition: Partition): Promise<void>;
+  checkSnapshot(
+    replicas: Replicas,
+    partition: Partition,
+    fill: (fields: readonly string[]) => Promise<number | undefined>,
+  ): Promise<void>;
   /** Called when the version of a replica's state becomes known, or changes. */
   noteVersion(replicas: Replicas, partition: Partition): void;
   /** Called when all snapshots have passed. An earlier record would let the next start pass. */
@@ -207,15 +210,11 @@ function fieldsRecord(
       reached.set(machine, version);
       if (hasPassed) store(replicas);
     },
-    async checkSnapshot(replicas, partition) {
+    async checkSnapshot(replicas, partition, fill) {
       if (present.length === 0 || partition.snapshots.latest === undefined) return;
       const machine = machineOf(replicas, partition);
-      const instance = instanceOf(partition.machine) as
-        | Instance<unknown>
-        | DistantInstance
-        | undefined;
       const added = filled.flatMap((each) => (each.machine === machine ? each.field : []));
-      if (added.length > 0 && (await instance?.fillFields?.(added))) {
+      if (added.length > 0 && (await fill(added))) {
         unstored.set(partition, partition.storage.baseIndex);
         wantCheckpoint(replicas, partition);
       }

@@ -142,7 +142,11 @@ export async function restoreMachines({
 }: ReplayContext & { readonly fields: FieldsRecord }): Promise<void> {
   const restoredIndexes = new Map<Partition, LogIndex>();
   await restoreAll(replicas, async (partition) => {
-    await fields.checkSnapshot(replicas, partition);
+    await fields.checkSnapshot(
+      replicas,
+      partition,
+      async (names) => await typedSideOf(partition)?.fillFields?.(names),
+    );
     // If the replica last stopped at an entry, an administrator may have asked to skip that entry.
     if (replicas.skips.failedEntries.has(partition.id)) await takeWantedSkip(replicas, partition);
     restoredIndexes.set(partition, partition.applyState.machineIndex);
@@ -306,13 +310,17 @@ function refusedIn(note: StopNote | undefined): number {
   return note?.outcomes.refused.length ?? 0;
 }
 
+function typedSideOf({ machine }: Partition): Instance<unknown> | DistantInstance | undefined {
+  return instanceOf(machine);
+}
+
 /** `exchangeOutcomes` for a partition's machine, which may run in another thread. */
 async function setOrGetOutcomes(
   { events }: Replicas,
-  { machine }: Partition,
+  partition: Partition,
   given?: Outcomes,
 ): Promise<Outcomes | undefined> {
-  const instance = instanceOf(machine) as Instance<unknown> | DistantInstance | undefined;
+  const instance = typedSideOf(partition);
   if (instance === undefined) return undefined;
   if ('outcomes' in instance) return exchangeOutcomes(instance, { events, given });
   return await instance.exchangeOutcomes(given).catch((error: unknown) => {

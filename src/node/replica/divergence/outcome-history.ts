@@ -7,7 +7,7 @@ import { assert, must } from '../../../base/assert.ts';
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { instanceOf } from '../../../services/machine.ts';
-import { markBits, statuses } from '../../../services/service/outcome-hashes.ts';
+import { markBits, replayHashOf, statuses } from '../../../services/service/outcome-hashes.ts';
 import { originalIndex } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import { type Chunk, newOutcomes, type Outcomes } from '../state/outcomes.ts';
@@ -39,8 +39,19 @@ export interface OutcomeRange {
 }
 
 /** Whether the replica hashes its outcomes. */
-export function hasOutcomes({ machine }: Partition): boolean {
-  return machine?.stateDigest !== undefined && instanceOf(machine)?.hasher !== undefined;
+export function hasOutcomes(partition: Partition): boolean {
+  return partition.machine?.stateDigest !== undefined && hasherOf(partition) !== undefined;
+}
+
+export function hasherOf({
+  machine,
+}: Partition): NonNullable<ReturnType<typeof instanceOf>>['hasher'] {
+  return instanceOf(machine)?.hasher;
+}
+
+/** What a replay must give for the outcome whose three numbers begin at `at`. */
+export function replayHashAt(hashes: readonly number[], at: number): number {
+  return replayHashOf(hashes[at + 1] as number, hashes[at + 2] as number);
 }
 
 /**
@@ -62,7 +73,7 @@ export function recordOutcomes(
   partition: Partition,
   entries: readonly CommittedEntry[],
 ): LogIndex | undefined {
-  const hashes = instanceOf(partition.machine)?.hasher?.hashes;
+  const hashes = hasherOf(partition)?.hashes;
   if (!hashes?.length || !hasOutcomes(partition) || partition.raft.progress.size < 2) return;
   assert(hashes.length % 3 === 0, 'each outcome has an index, a mark and a hash');
   partition.outcomes ??= newOutcomes();

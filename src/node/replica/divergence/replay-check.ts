@@ -6,12 +6,11 @@
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import type { StoredPartition } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { instanceOf } from '../../../services/machine.ts';
-import { replayHashOf } from '../../../services/service/outcome-hashes.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
 import { nowMs, OutcomeFiles } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import { hasReplica, type Partition } from '../state/partition.ts';
+import { hasherOf, replayHashAt } from './outcome-history.ts';
 
 export const replayCheckLimits = {
   /**
@@ -56,7 +55,7 @@ export function expectOutcomes(
   partition: Partition,
   entries: readonly CommittedEntry[],
 ): void {
-  const hasher = instanceOf(partition.machine)?.hasher;
+  const hasher = hasherOf(partition);
   if (hasher === undefined) return;
   hasher.expected = undefined;
   const files = replicas.replayCheck.files.get(partition.id);
@@ -90,7 +89,7 @@ export function keepOutcomes(
   const { replayCheck, node, settings } = replicas;
   // The code of the workflows comes with the library.
   if (settings.evidenceDirectory === undefined || partition.versionState?.facts.isWorkflows) return;
-  const { hashes = [], expected } = instanceOf(partition.machine)?.hasher ?? {};
+  const { hashes = [], expected } = hasherOf(partition) ?? {};
   if (hashes.length === 0 || expected?.size === hashes.length / 3) return;
   // The start may yet be refused, and the former code must not meet the outcomes of this one.
   const untilMs = node.isReplaying ? acceptedMsOf(replicas, partition) : Infinity;
@@ -104,8 +103,7 @@ export function keepOutcomes(
     if (replayCheck.pendingCount >= replayCheckLimits.pendingCountMax) break;
     // A store that is rebuilt gets entries a second time.
     if (index <= (records[records.length - 3] ?? 0)) continue;
-    const hash = replayHashOf(hashes[at + 1] as number, hashes[at + 2] as number);
-    records.push(index, timestamp | 0, hash);
+    records.push(index, timestamp | 0, replayHashAt(hashes, at));
     replayCheck.pendingCount += 1;
   }
   if (records.length > 0) replayCheck.pending.set(partition.id, records);
