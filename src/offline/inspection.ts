@@ -210,6 +210,8 @@ function serviceText(step: LeaderStep): string {
     return `run version ${step.version} with only its own entries of initial, and drop ${step.copies.length} copies`;
   if (step.kind === 'sweep') return 'trim the journal';
   if (step.kind === 'shed') return 'drop finished runs, because memory is full';
+  if (step.kind === 'room')
+    return `keep runs within ${step.runBytes} bytes, and unsettled ones within ${step.unsettledBytes}`;
   if (step.kind === 'journal') return `run version ${step.version}, with an upgraded journal`;
   return `${step.kind === 'begin' ? 'begin with' : 'switch to'} version ${step.version}`;
 }

@@ -92,6 +92,8 @@ export interface Agenda {
   readonly _transactions?: 'inUse' | 'wanted' | 'later' | undefined;
   /** Only the workflows report this: the bytes that they can drop for a full memory, by rank. */
   readonly _sheddableBytes?: readonly number[];
+  /** Only the workflows report this, from their version 7 on. */
+  readonly _room?: RoomFacts;
   /** Only the library's machines report this, while there are later versions than the state's. */
   readonly _migrations?: {
     /** For each of those versions, in ascending order. */
@@ -101,6 +103,24 @@ export interface Agenda {
     /** What a `concurrent` migration is doing, in a few words. */
     readonly step: string | undefined;
   };
+}
+
+/** The bytes of memory that the runs of workflows may take. */
+export interface Room {
+  /** For what runs add to the state once they have begun. */
+  readonly runBytes: number;
+  /** For the ended runs that need an administrator. */
+  readonly unsettledBytes: number;
+}
+
+/** What a partition of the workflows reports about its room. */
+export interface RoomFacts {
+  /** Undefined until a leader has told it. */
+  readonly room: Room | undefined;
+  /** Its share of the service's keys, as far as they are in use. */
+  readonly shardShare: number;
+  /** Whether the step `room` is wanted even if the room is the same. */
+  readonly hasWork: boolean;
 }
 
 /**
@@ -149,6 +169,8 @@ export type LeaderStep =
   | ({ readonly kind: 'transact' } & Beginning)
   /** Drops half of the data of this rank in `_sheddableBytes`, within `sheddingMs`. */
   | { readonly kind: 'shed'; readonly rank: number }
+  /** Tells a partition of the workflows its room. 0.12.0 stops at this step. */
+  | ({ readonly kind: 'room' } & Room)
   /** A `fire` becomes this when some of its timers are skipped. See also `statementLimitStep`. */
   | { readonly kind: 'fireExcept'; readonly timers: readonly number[] };
 
@@ -265,6 +287,7 @@ export const serviceStepCodec: Codec<LeaderStep> = versioned(
       copies: list(record<InitialCopy>({ id: text, digest: text }), copiesMax),
     },
     transact: { version: whole, secret },
+    room: { runBytes: whole, unsettledBytes: whole },
   }),
 );
 

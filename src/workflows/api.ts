@@ -80,7 +80,8 @@ export interface Workflows extends AsyncDisposable {
   /**
    * Resolves with the run's id once the start is durable.
    *
-   * @throws COMMAND_REFUSED with the refusal OTHER_INPUT: a run has this id and another input
+   * @throws COMMAND_REFUSED with the refusal OTHER_INPUT: a run has this id and another input; or
+   * TOO_MANY_UNSETTLED: unsettled runs fill their room in memory, until some are removed
    */
   start<Input = unknown>(
     workflow: WorkflowOrName<Input>,

@@ -14,6 +14,7 @@ import { aFlag, checkOptions, msOf, type Rule, whole } from './options.ts';
 import { Results } from './results.ts';
 import type { Start } from './service/inputs.ts';
 import type { Started } from './service/run-commands.ts';
+import { shrunkObstacle } from './service/shrinking.ts';
 import { keyOf, nameOf, type RunName } from './service/state.ts';
 import { invalid, storableCopy } from './service/values.ts';
 import { RunWorker } from './worker/worker.ts';
@@ -169,6 +170,8 @@ const explanations: Readonly<Record<string, string>> = {
   OTHER_INPUT: 'was started with another input; give the new run another id',
   NO_SUCH_RUN: 'was never started, or is no longer kept',
   RUN_ENDED: 'has ended, and takes no signal',
+  TOO_MANY_UNSETTLED:
+    'was not started, because unsettled runs fill their room in memory. `kommander runs list --unsettled` lists them: undo by hand what remains and remove them, or give the nodes more memory',
   TOO_MANY_SIGNALS: 'has too many signals that it has not waited for',
 };
 
@@ -181,9 +184,13 @@ async function withRefusalExplained<Result>(
   } catch (error) {
     if (!isKommanderError(error, 'COMMAND_REFUSED')) throw error;
     const { code, details, cause } = error;
+    const advice =
+      cause === shrunkObstacle
+        ? ''
+        : '. If you are sure that this does no harm, retry it with force';
     const explanation =
       details.refusal === 'RETRY_UNSAFE'
-        ? `is not retried, because ${String(cause)}. If you are sure that this does no harm, retry it with force`
+        ? `is not retried, because ${String(cause)}${advice}`
         : explanations[details.refusal];
     throw new KommanderError(`the run "${id}" ${explanation}`, { code, details });
   }

@@ -100,7 +100,9 @@ test('workflows and queues run beside the last release, and after its upgrade (s
     await until('starts are accepted', async () => !(await isRefused()));
   }
 
+  assert.equal(versions().join(), '4,6');
   await start('b', present);
+  await until('the upgrade has switched the workflows', () => versions().join() === '4,7');
   assert.equal(await flows.run(idle, undefined, wait), 1);
   await flows.close({ timeoutMs: 0 });
   await node.close();

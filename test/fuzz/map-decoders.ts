@@ -31,6 +31,7 @@ import { pageTopic } from '../../src/node/replica/feed/log-pages.ts';
 import { strandedTopic } from '../../src/node/replica/index.ts';
 import { progressTopic } from '../../src/node/replica/lag/surveys.ts';
 import { noticeTopic } from '../../src/node/replica/memory/memory-usage.ts';
+import { roomTopic } from '../../src/node/replica/memory/workflow-room.ts';
 import { demandTopic } from '../../src/node/replica/services/steps/demands.ts';
 import { agesCodec } from '../../src/node/replica/sessions/ages.ts';
 import { noticesCodec } from '../../src/node/replica/sleep/pulses.ts';
@@ -282,11 +283,13 @@ export const mapDecoders: readonly Decoder[] = [
   described('memory-notice', noticeTopic.request, [
     { limit: 'quota', limitBytes: 9, partitionIds: [1, 2], firstNewId: 3, hasReserve: true },
   ]),
+  described('memory-room', roomTopic.response, [{ runBytes: 9, unsettledBytes: 3 }]),
   described('replica-reports', replicasTopic.response, [[sampleReplicaReport]]),
   described('map-command', mapCommandCodec, [...commands, ...machineCommands]),
   described('service-step', serviceStepCodec, [
     { kind: 'switch', version: 2 },
     { kind: 'transact', version: 2, secret: '0'.repeat(64) },
+    { kind: 'room', runBytes: 6_000_000, unsettledBytes: 2_000_000 },
     {
       kind: 'confine',
       secret: '0'.repeat(64),

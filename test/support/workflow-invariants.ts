@@ -25,7 +25,12 @@ export function checkShard(shard: Shard): void {
       const count = workflowRuns.filter((run) => run.status === status).length;
       assert(line.counts[status] === count, 'a line counts the runs of each status');
     }
-    assert(line.ready.size === line.counts.ready, 'a line has exactly its ready runs');
+    const held = shard.held?.get(workflow);
+    assert(held?.size !== 0, 'a queue of held runs is not empty');
+    const readyCount = line.ready.size + (held?.size ?? 0);
+    assert(readyCount === line.counts.ready, 'a ready run is in its line, or held');
+    const openSize = workflowRuns.reduce((sum, { counted = 0 }) => sum + counted, 0);
+    assert((line.usage?.openSize ?? 0) === openSize, 'a line sums up the growth of its runs');
     assert(line.stuck.size === line.counts.stuck, 'a line has exactly its stuck runs');
   }
   for (const { keys, size, largest } of listsOf(shard)) {
@@ -37,8 +42,8 @@ export function checkShard(shard: Shard): void {
   }
 }
 
-function listsOf({ failed, finished, setAside }: Shard): RetainedRuns[] {
-  return setAside === undefined ? [failed, finished] : [failed, finished, setAside];
+function listsOf({ failed, finished, setAside, shrunk }: Shard): RetainedRuns[] {
+  return [failed, finished, setAside, shrunk].filter((list) => list !== undefined);
 }
 
 function checkRun(shard: Shard, run: Run): void {
@@ -49,6 +54,8 @@ function checkRun(shard: Shard, run: Run): void {
   assert(run.arrived === undefined || status === 'running', 'only a held run has arrivals');
   assert(listCount === Number(isEnd(status) && !run.isPinned), 'an ended run is kept or pinned');
   assert((run.isStopping === true) === entries.some(isStop), 'a run stops by an entry');
+  assert(!run.isShrunk || isEnd(status), 'a shrunk run stays ended');
+  assert(run.counted === undefined || !isEnd(status), 'an ended run does not count as open');
   assert(waits?.length !== 0, 'a run without waits has no list of them');
   for (const name of shard.lines.get(nameOf(key).workflow)?.doubted?.get(key) ?? [])
     assert(waits?.some((wait) => wait.name === name) === true, 'only an open wait is in doubt');

@@ -60,10 +60,15 @@ export class WorkflowService {
   readonly underWay: Sent[] = [];
   isDelayed = false;
   readonly timers = new Map<string, Timer>();
-  readonly #handlers: Record<string, Handler>;
+  #handlers: Record<string, Handler> = {};
   #idCount = 0;
 
   constructor({ version = serviceVersion } = {}) {
+    this.switchTo(version);
+  }
+
+  /** The versions from 2 on need no migration. */
+  switchTo(version: number): void {
     let machine = workflowMachine as unknown as Versioned;
     while (machine.definition.version > version) machine = machine.definition.previous;
     this.#handlers = machine.commands;

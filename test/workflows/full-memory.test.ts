@@ -161,3 +161,74 @@ for (const status of ['completed', 'failed'] as const)
     assert.ok((await causesIn(cluster)).includes('runs-dropped'));
     await flows.close();
   });
+
+test('unsettled runs keep within the quota of a follower, and stop no other service (slow)', async () => {
+  await using cluster = await testCluster({ nodes: 3, machines });
+  await cluster.restart('c', { quotaBytes: 3_000_000, checkpointBytes: 200_000 });
+  const flows = openWorkflows(cluster.node('a'));
+  const order = defineWorkflow('order', async (flow, isNeeded: boolean) => {
+    const large = (): string => 'x'.repeat(100_000);
+    const undo = (): Promise<void> => Promise.reject(new Error('the provider is down'));
+    await flow.step('book', () => (isNeeded ? large() : 'a booking'), { attempts: 1, undo });
+    await flow.step('fetch', large);
+    await flow.waitFor('never');
+  });
+  flows.work([order], quiet);
+  async function strand(id: string, isNeeded: boolean): Promise<void> {
+    await flows.start(order, isNeeded, { id });
+    await reached({ cluster, flows }, [order, id], 'waiting');
+    await flows.cancel(order, id, { force: true });
+    await cluster.advance(1_000);
+    await cluster.node('a').service(bank).deposit(payment);
+  }
+  for (let count = 0; count < 40; count++) await strand(`${count}`, false);
+  assert.equal((await flows.list({ unsettled: true })).length, 40);
+  assert.equal((await flows.inspect(order, '0'))?.steps[0]?.result, 'a booking');
+  await assert.rejects(async () => {
+    for (let count = 0; count < 40; count++) await strand(`needed-${count}`, true);
+  }, /was not started, because unsettled runs fill their room.*remove them/);
+  for (const { id } of await flows.list({ unsettled: true })) await flows.remove(order, id);
+  await flows.start(order, false);
+  await flows.close();
+});
+
+test('accepted runs wait for their room in a quota, and all end (slow)', async () => {
+  const options = { nodes: 1, machines, quotaBytes: 1_000_000, checkpointBytes: 200_000 };
+  await using cluster = await testCluster(options);
+  const flows = openWorkflows(cluster.node());
+  const crawl = defineWorkflow('crawl', async (flow) => {
+    await flow.step('fetch', () => 'x'.repeat(100_000));
+    await flow.sleep('pause', 20_000);
+  });
+  for (let count = 0; count < 40; count++) await flows.start(crawl, undefined);
+  flows.work([crawl], { ...quiet, concurrency: 2 });
+  for (let seconds = 0, isOver = false; !isOver; seconds += 2) {
+    await cluster.advance(2_000);
+    const { ready, running, waiting } = (await flows.counts())[0] ?? assert.fail('none is kept');
+    assert.ok(waiting <= 10 && seconds < 600, `${waiting} runs have begun after ${seconds} s`);
+    isOver = ready + running + waiting === 0;
+  }
+  await flows.close();
+});
+
+test('a worker keeps the functions of waiting runs only within a share of the heap (slow)', async () => {
+  await using cluster = await withGauge();
+  const flows = openWorkflows(cluster.node('c'));
+  const replayed: string[] = [];
+  const idle = defineWorkflow('idle', async (flow) => {
+    replayed.push(flow.id);
+    await flow.step('fetch', () => 'x'.repeat(240_000));
+    await flow.waitFor('go');
+  });
+  flows.work([idle], quiet);
+  const ids = ['1', '2', '3', '4', '5', '6'];
+  for (const id of ids) {
+    await flows.start(idle, undefined, { id });
+    await reached({ cluster, flows }, [idle, id], 'waiting');
+  }
+  replayed.length = 0;
+  for (const id of ids) await flows.signal(idle, id, 'go', 1);
+  for (const id of ids) await flows.result(idle, id);
+  assert.deepEqual([...new Set(replayed)], ['1', '2']);
+  await flows.close();
+});

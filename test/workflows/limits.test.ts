@@ -13,7 +13,13 @@ import type { Save } from '../../src/workflows/service/inputs.ts';
 import { cancel, retry, start } from '../../src/workflows/service/run-commands.ts';
 import { indexedRun } from '../../src/workflows/service/shard-runs.ts';
 import { signal, signalOnce } from '../../src/workflows/service/signals.ts';
-import { limits, type Run, shardIn, type Turn } from '../../src/workflows/service/state.ts';
+import {
+  limits,
+  type Run,
+  type State,
+  shardIn,
+  type Turn,
+} from '../../src/workflows/service/state.ts';
 import { onTimerDue } from '../../src/workflows/service/waits.ts';
 import { check, renew, review, save, take } from '../../src/workflows/service/worker-commands.ts';
 import { taskLimits } from '../../src/workflows/worker/invocation.ts';
@@ -29,7 +35,8 @@ function newTurn(): Turn {
     ...{ timeMs: 0, newId: () => 'uid', random: () => 0, refuse: assert.fail },
     ...{ emit: ignore, setTimer: ignore, cancelTimer: ignore },
   };
-  return { shard: shardIn(new Map(), ''), version: 3, context: context as never };
+  const state: State = new Map();
+  return { shard: shardIn(state, ''), state, version: 3, context: context as never };
 }
 
 function started(turn: Turn, id: string, input?: unknown): Run {

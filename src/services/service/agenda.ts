@@ -13,6 +13,7 @@ import { isCrowdedByRefusals } from './earlier/journal-upgrade.ts';
 import { blockingConsumerOf, isSweepWanted, journalBoundsOf } from './journal.ts';
 import { isJournalUpgraded } from './journal-watermarks.ts';
 import { isBlockedByOutbox } from './messages/outgoing-messages.ts';
+import { roomFactsOf } from './room.ts';
 import { sheddableBytesOf } from './shedding.ts';
 import { canSplit } from './store.ts';
 import { findVersion, type Version, type Versions, versionsBetween } from './versions.ts';
@@ -33,6 +34,7 @@ export function agendaOf(replica: Replica): Agenda {
     (blockingConsumerOf(store, version) || isBlockedByOutbox(store, version, nextTimer.command));
   const dueMs = isTimerBlocked ? undefined : nextTimer?.dueMs;
   const sheddableBytes = currentVersion && sheddableBytesOf(store, currentVersion);
+  const room = currentVersion && roomFactsOf(store, currentVersion);
   const transactions = transactionStage(replica, currentVersion ?? newest);
   const { lacked } = replica;
   // Nobody can take a field out of a frozen version that a later one has replaced.
@@ -72,6 +74,7 @@ export function agendaOf(replica: Replica): Agenda {
     ...(header.keys && { _isConfined: true }),
     ...(transactions && { _transactions: transactions }),
     ...(sheddableBytes && { _sheddableBytes: sheddableBytes }),
+    ...(room && { _room: room }),
     ...(currentVersion &&
       currentVersion.number < newest.number && { _migrations: migrationsOf(replica) }),
   };

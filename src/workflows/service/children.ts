@@ -26,13 +26,13 @@ import { hasFailedUndos, obstacleToRetry } from './retry-history.ts';
 import { cancel, newRun, remove, resume } from './run-commands.ts';
 import { type End, endRun, reopen, setStatus } from './runs.ts';
 import { runAt } from './shard-runs.ts';
+import { hasInput, shrunkObstacle } from './shrinking.ts';
 import { isEnd, keyOf, type Run, type RunName, type Turn } from './state.ts';
-import { isSameValue } from './values.ts';
 
 /** Starts a child, or resumes the run that an earlier history of the parent has started. */
 export function startChild(turn: Turn, request: ChildStart): void {
   const existing = runAt(turn.shard, keyOf(request));
-  if (existing !== undefined && isSameValue(existing.input, request.input))
+  if (existing !== undefined && hasInput(existing, request.input))
     return resumeChild(turn, existing, request);
   const obstacle = obstacleToNewRun(existing, request);
   if (obstacle !== undefined) return refuse(turn, request, `cannot run again: ${obstacle}`);
@@ -75,6 +75,8 @@ function resumeChild(turn: Turn, run: Run, request: ChildStart): void {
   const { parent, hasUndo = false, force = false, followsUndone } = request;
   const retryOptions = { version: turn.version, isForced: force, followsUndone };
   const hasStopped = run.status === 'failed' || run.status === 'cancelled';
+  if (hasStopped && run.isShrunk)
+    return refuse(turn, request, `cannot be retried: ${shrunkObstacle}`);
   // `followsUndone`: the child had begun after a step of its parent that was then undone. Its
   // result may rely on that step, so even a completed child is checked.
   const mustCheckRetry = !force && (hasStopped || (run.status === 'completed' && followsUndone));
@@ -113,6 +115,7 @@ export function endOrResume(turn: Turn, run: Run, end: End, resultSize: number):
 export function undoChild(turn: Turn, request: ChildCall): void {
   const run = runAt(turn.shard, keyOf(request));
   if (run === undefined) return refuse(turn, request, 'is no longer kept');
+  if (run.isShrunk) return refuse(turn, request, `cannot be undone: ${shrunkObstacle}`);
   run.parent = request.parent;
   // Cancelling a run makes it undo its steps. If it has ended with failed undos, repeat those.
   if (run.status === 'completed') reopen(turn, run);

@@ -4,7 +4,9 @@
 
 import { durationText } from '../../base/wording.ts';
 import type { Health, QueryContext } from '../../index.ts';
+import { heldSinceMsOf } from './held-runs.ts';
 import { deadlockedPlaces } from './places.ts';
+import { refusesRuns } from './room.ts';
 import { indexedRun } from './shard-runs.ts';
 import { type Line, nameOf, runStatuses, type Shards } from './state.ts';
 import { countsOf, type RunCounts } from './views.ts';
@@ -54,6 +56,23 @@ export function healthOf(state: Shards, { timeMs }: QueryContext): Health | unde
       return line !== undefined && (index(line)?.size ?? 0) > 0;
     });
   const troubles: Trouble[] = [
+    {
+      cause: 'runs-failed',
+      problem: 'that are unsettled and fill their room in memory, so its new runs are refused',
+      flags: '--unsettled',
+      advice:
+        'Undo by hand what remains of them, and remove them, or give the nodes more memory. Runs that were accepted may wait for that too.',
+      appliesTo: ({ workflow }) => refusesRuns(state, workflow),
+    },
+    {
+      cause: 'runs-stranded',
+      problem: 'that cannot begin, because other runs fill their room in memory',
+      flags: '--status ready',
+      advice:
+        'They begin as other runs end, or as unsettled ones are removed. If that takes too long, give the nodes more memory, let steps return smaller results, or cancel runs.',
+      appliesTo: ({ workflow }) =>
+        timeMs - heldSinceMsOf(state, workflow) >= findingThresholds.readyMs,
+    },
     {
       cause: 'runs-stranded',
       problem: 'that its code cannot continue',

@@ -43,6 +43,8 @@ export interface RememberedOutcome {
 export interface Remembered extends RememberedOutcome {
   readonly key: string;
   readonly input: unknown;
+  /** In place of an input that was dropped. */
+  readonly inputHash?: string | undefined;
   readonly untilMs: number;
 }
 
@@ -129,14 +131,15 @@ function pageAndPrefixOf(key: string): { readonly page: number; readonly head: s
   return { page, head: `\n${digest.toString('base64', 0, 12)}` };
 }
 
-function inputHashOf(input: unknown): string {
+/** What tells whether a second start has the same input. */
+export function inputHashOf(input: unknown): string {
   return hash('sha256', canonicalText(input), 'base64').slice(
     0,
     fieldOffsets.until - fieldOffsets.input,
   );
 }
 
-function lineOf(head: string, { input, untilMs, status, result }: Remembered): string {
+function lineOf(head: string, { input, inputHash, untilMs, status, result }: Remembered): string {
   const until = Math.ceil(untilMs / 1_000).toString(36);
   assert(
     until.length <= fieldOffsets.status - fieldOffsets.until,
@@ -146,7 +149,7 @@ function lineOf(head: string, { input, untilMs, status, result }: Remembered): s
   const outcome = text === undefined ? partialLetter : statusLetters[status] + text;
   return (
     head +
-    inputHashOf(input) +
+    (inputHash ?? inputHashOf(input)) +
     until.padStart(fieldOffsets.status - fieldOffsets.until, '0') +
     outcome
   );

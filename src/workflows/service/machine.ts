@@ -12,6 +12,7 @@ import { releasePlace, requestPlace } from './places.ts';
 import { ofRun, queries, timelineQuery } from './queries.ts';
 import { confirmPlace, type Recovered, recovered } from './recovery.ts';
 import { planShedding, type Shedding, shed, sheddableSizesOf } from './retention.ts';
+import { makeRoom, planRoom, type RoomTask, roomFactsOf } from './room-step.ts';
 import { cancel, freeRunId, retry, start } from './run-commands.ts';
 import { runAt, sweep, withOpenRuns } from './shard-runs.ts';
 import { relist, signal, signalOnce } from './signals.ts';
@@ -54,6 +55,10 @@ const sheddingTag: object = {
     command: 'shed',
   },
 };
+/** The node tells the service how much memory its runs may take. */
+const roomTag: object = {
+  [Symbol.for('kommander.room')]: { factsOf: roomFactsOf, plan: planRoom, command: 'makeRoom' },
+};
 
 function commandsOf(version: number) {
   const versionInputs = hasRule(version, 'hasVersion3Inputs') ? version3Inputs : inputs;
@@ -62,7 +67,7 @@ function commandsOf(version: number) {
     work: (turn: Turn, input: Input) => Result,
   ): Handler<Input, Result> {
     return (state, input, context) => {
-      const turn = { shard: shardIn(state, context.key), context, version };
+      const turn = { shard: shardIn(state, context.key), state, context, version };
       return withOpenRuns(turn, () => work(turn, input));
     };
   }
@@ -85,9 +90,11 @@ function commandsOf(version: number) {
 
   const ofVersion4 = { relist: command(inputs.relist, inShard(relist)) };
   const ofVersion6 = { shed: command({ key: ({ key }: Shedding) => key }, inShard(shed)) };
+  const ofVersion7 = { makeRoom: command({ key: ({ key }: RoomTask) => key }, inShard(makeRoom)) };
   const commands = {
     ...((hasRule(version, 'reportsUnlistedSignals') ? ofVersion4 : {}) as typeof ofVersion4),
     ...((hasRule(version, 'shedsRuns') ? ofVersion6 : {}) as typeof ofVersion6),
+    ...((hasRule(version, 'keepsWithinRoom') ? ofVersion7 : {}) as typeof ofVersion7),
     start: command(inputs.start, withValues(start)),
     signal: command(inputs.signal, withRun(signal)),
     signalOnce: command(inputs.signalOnce, withRun(signalOnce)),
@@ -128,6 +135,7 @@ function definitionOf(version: number) {
     ...releaseTag,
     ...recoveryTag,
     ...(hasRule(version, 'shedsRuns') && sheddingTag),
+    ...(hasRule(version, 'keepsWithinRoom') && roomTag),
     name: serviceName,
     version,
     initial: (): State => new Map(),
@@ -152,7 +160,8 @@ const secondVersion = defineMachine({ ...definitionOf(2), previous: firstVersion
 const thirdVersion = defineMachine({ ...definitionOf(3), previous: secondVersion });
 const fourthVersion = defineMachine({ ...definitionOf(4), previous: thirdVersion });
 const fifthVersion = defineMachine({ ...definitionOf(5), previous: fourthVersion });
-const machine = defineMachine({ ...definitionOf(serviceVersion), previous: fifthVersion });
+const sixthVersion = defineMachine({ ...definitionOf(6), previous: fifthVersion });
+const machine = defineMachine({ ...definitionOf(serviceVersion), previous: sixthVersion });
 
 /** @internal */
 type Inferred = typeof machine;

@@ -81,7 +81,7 @@ const needingAdministrator: Record<string, (flows: WorkflowService) => void> = {
 };
 
 for (const [how, end] of Object.entries(needingAdministrator))
-  for (const version of [5, 6])
+  for (const version of [5, 6, 7])
     test(`version ${version} ${version === 5 ? 'drops' : 'keeps'} an unsettled run that ${how}`, (t) => {
       lowerLimits(t, limits, { keptCountMax: 1 });
       const flows = new WorkflowService({ version });
@@ -109,9 +109,9 @@ test('a run that an administrator has settled is dropped like any other', (t) =>
 });
 
 for (const lowered of [{ unsettledCountMax: 2 }, { unsettledSizeMax: 3_000 }])
-  test(`beyond ${Object.keys(lowered).join()}, the oldest unsettled runs go, and a finding says so`, (t) => {
+  test(`beyond ${Object.keys(lowered).join()}, version 6 drops the oldest unsettled runs, and a finding says so`, (t) => {
     lowerLimits(t, limits, { keptCountMax: 1, ...lowered });
-    const flows = new WorkflowService();
+    const flows = new WorkflowService({ version: 6 });
     for (const name of names.slice(0, 3)) failToUndo(flows, name, 2_000);
     assert.deepEqual([keptOf(flows), droppedIn(flows)], [[0, 1, 2], []]);
     for (const name of names.slice(3, 5)) failToUndo(flows, name, 2_000);
@@ -128,7 +128,8 @@ function shedHalf(flows: WorkflowService, rank: number): void {
 }
 
 test('a full memory drops the older half of one kind, and spares fresh and unsettled runs', () => {
-  const flows = new WorkflowService();
+  // From version 7 on, an unsettled run is not in these lists at all.
+  const flows = new WorkflowService({ version: 6 });
   for (const [at, end] of [failToUndo, fail, fail, fail].entries())
     end(flows, names[at] ?? '', 20_000 - 1_000 * at);
   for (const name of names.slice(4, 8)) flows.save(name, 'completed', [], { result: 7 });

@@ -1,14 +1,16 @@
 // Decides for how long a run is kept after its end. A shard has one list for its failed runs and
 // one for its other ended runs, and evicts the oldest of a list that is beyond its limits. From
 // version 6 of the service on, a run that needs an administrator is not deleted then, but moves to
-// a third list. While a node's memory is full, the first two lists are shortened early (`shed`).
+// a third list. From version 7 on that list evicts nothing: its oldest runs shrink instead, and
+// move to a fourth. While a node's memory is full, the first two lists are shortened (`shed`).
 
 import { assert, must } from '../../base/assert.ts';
 import { keepAsBefore } from './earlier/retention.ts';
 import { hasRule } from './earlier/rules.ts';
 import { idLimits, noIds, rememberId } from './ids.ts';
 import { isUnsettled } from './remaining-effects.ts';
-import { indexedRun, oldestOf } from './shard-runs.ts';
+import { firstKeysOf, indexedRun, oldestOf } from './shard-runs.ts';
+import { shrunkCopyOf } from './shrinking.ts';
 import {
   isEnd,
   limits,
@@ -47,6 +49,8 @@ export function indexUnsettled(shard: Shard, run: Run): void {
 export function keep(turn: Turn, run: Run): void {
   indexUnsettled(turn.shard, run);
   if (run.isPinned) return;
+  if (hasRule(turn.version, 'keepsWithinRoom') && needsAdministrator(turn.shard, run))
+    return add(turn.shard, 'setAside', run);
   const list = listFor(turn.shard, run);
   if (!hasRule(turn.version, 'setsRunsAside')) return keepAsBefore(turn, run, list, evict);
   const { keptCountMax: countMax, keptSizeMax: sizeMax } = limits;
@@ -88,11 +92,45 @@ function largestOf(shard: Shard, list: RetainedRuns): NonNullable<RetainedRuns['
   return must(list.largest, 'the list has a run');
 }
 
+function add(shard: Shard, name: 'setAside' | 'shrunk', run: Run): void {
+  const list = shard[name] ?? { keys: new Set(), size: 0 };
+  shard[name] = list;
+  list.keys.add(run.key);
+  list.size += run.size;
+}
+
+function needsAdministrator(shard: Shard, run: Run): boolean {
+  const { unsettled, restored } = lineOf(shard, run);
+  return (unsettled?.has(run.key) || restored?.has(run.key)) === true;
+}
+
+/** Moves the unsettled runs that earlier versions have left in the first two lists to the third. */
+export function setUnsettledAside({ shard }: Turn): void {
+  for (const key of [...shard.failed.keys, ...shard.finished.keys]) {
+    const run = indexedRun(shard, key);
+    if (!needsAdministrator(shard, run)) continue;
+    unlist(shard, run);
+    add(shard, 'setAside', run);
+  }
+}
+
+/** Shrinks the oldest runs of the third list. */
+export function shrinkOldest(turn: Turn, count: number): void {
+  const { shard } = turn;
+  for (const key of firstKeysOf(shard.setAside, count)) {
+    const run = indexedRun(shard, key);
+    unlist(shard, run);
+    // The last answer of a child may have settled it since it was set aside.
+    if (!needsAdministrator(shard, run)) keep(turn, run);
+    else add(shard, 'shrunk', Object.assign(run, shrunkCopyOf(run)));
+  }
+}
+
 function evictOrSetAside(turn: Turn, run: Run): void {
   const { shard } = turn;
-  const { unsettled, restored } = lineOf(shard, run);
-  if (!unsettled?.has(run.key) && !restored?.has(run.key)) return evict(turn, run);
+  if (!needsAdministrator(shard, run)) return evict(turn, run);
   unlist(shard, run);
+  if (hasRule(turn.version, 'keepsWithinRoom')) return add(shard, 'setAside', run);
   shard.setAside ??= { keys: new Set(), size: 0 };
   const { unsettledCountMax: countMax, unsettledSizeMax: sizeMax } = limits;
   append(turn, run, {
@@ -104,7 +142,7 @@ function evictOrSetAside(turn: Turn, run: Run): void {
   });
 }
 
-/** The shard remembers the loss, for the finding `runs-dropped`. */
+/** Only in version 6. The shard remembers the loss, for the finding `runs-dropped`. */
 function evictUnsettled(turn: Turn, run: Run): void {
   const { shard, context } = turn;
   const count = (shard.lostUnsettled?.count ?? 0) + 1;
@@ -117,12 +155,12 @@ function evictUnsettled(turn: Turn, run: Run): void {
  * parent starts it.
  */
 function evict({ shard, context }: Turn, run: Run): void {
-  const { key, status, input, result, idLifetimeMs = idLimits.usualLifetimeMs } = run;
+  const { key, status, input, inputHash, result, idLifetimeMs = idLimits.usualLifetimeMs } = run;
   removeRun(shard, run);
   if (run.parent !== undefined || !isEnd(status)) return;
   shard.ids ??= noIds();
   const untilMs = run.sinceMs + idLifetimeMs;
-  rememberId(shard.ids, { key, status, input, result, untilMs }, context.timeMs);
+  rememberId(shard.ids, { key, status, input, inputHash, result, untilMs }, context.timeMs);
 }
 
 /** Deletes a run that has ended. */
@@ -147,15 +185,20 @@ export function unretainRun(shard: Shard, run: Run): void {
 export function settleRestored(turn: Turn, run: Run): boolean {
   const { shard } = turn;
   if (!lineOf(shard, run).restored?.delete(run.key)) return false;
-  if (shard.setAside?.keys.has(run.key)) {
+  if (asideListOf(shard, run) !== undefined) {
     unretainRun(shard, run);
     keep(turn, run);
   }
   return true;
 }
 
+function asideListOf({ setAside, shrunk }: Shard, { key }: Run): RetainedRuns | undefined {
+  if (setAside?.keys.has(key)) return setAside;
+  return shrunk?.keys.has(key) ? shrunk : undefined;
+}
+
 function unlist(shard: Shard, run: Run): void {
-  const list = shard.setAside?.keys.has(run.key) ? shard.setAside : listFor(shard, run);
+  const list = asideListOf(shard, run) ?? listFor(shard, run);
   if (list.keys.delete(run.key)) list.size -= run.size;
   if (list.largest?.key === run.key) list.largest = undefined;
 }

@@ -4,6 +4,7 @@
 import type { Refusal } from '../../index.ts';
 import { hasRule } from './earlier/rules.ts';
 import { hasEffect, isStop, noteOf, sizeOf } from './entries.ts';
+import { mustQueue } from './held-runs.ts';
 import { forgetId, recalledId } from './ids.ts';
 import type { Forcible, Retry, Start } from './inputs.ts';
 import { releaseChildren } from './messages.ts';
@@ -15,6 +16,7 @@ import {
   type RetryCircumstances,
   rewind,
 } from './retry-history.ts';
+import { refusesRuns } from './room.ts';
 import {
   addRun,
   closeWaits,
@@ -26,6 +28,7 @@ import {
   setStatus,
 } from './runs.ts';
 import { runAt } from './shard-runs.ts';
+import { hasInput, shrunkObstacle } from './shrinking.ts';
 import {
   isEnd,
   keyOf,
@@ -35,7 +38,7 @@ import {
   type RunOutcome,
   type Turn,
 } from './state.ts';
-import { isSameValue, storableCopy } from './values.ts';
+import { storableCopy } from './values.ts';
 import { endingOf, progressOfId, type Versions, versionsOf } from './views.ts';
 import { stopWaits } from './waits.ts';
 
@@ -49,10 +52,13 @@ export interface Started extends Versions {
 }
 
 /** Starts a run. If a run with this id and input exists, it only tells how far that run is. */
-export function start(turn: Turn, given: Start): Started | Refusal<'OTHER_INPUT', undefined> {
+export function start(
+  turn: Turn,
+  given: Start,
+): Started | Refusal<'OTHER_INPUT' | 'TOO_MANY_UNSETTLED', undefined> {
   const existing = runAt(turn.shard, keyOf(given));
   if (existing !== undefined)
-    return isSameValue(existing.input, given.input)
+    return hasInput(existing, given.input)
       ? { stamp: existing.stamp, ending: endingOf(existing) }
       : turn.context.refuse('OTHER_INPUT');
   const rememberedId = recalledId(turn.shard.ids, keyOf(given), turn.context.timeMs);
@@ -60,8 +66,12 @@ export function start(turn: Turn, given: Start): Started | Refusal<'OTHER_INPUT'
     return rememberedId.hasInput(storableCopy('the input', given.input).value)
       ? progressOfId(keyOf(given), rememberedId.outcome)
       : turn.context.refuse('OTHER_INPUT');
+  // The sender of a message has committed already, so a refusal would lose the run.
+  const mayRefuse = hasRule(turn.version, 'keepsWithinRoom') && !turn.context._isMessage;
+  if (mayRefuse && refusesRuns(turn.state, given.workflow))
+    return turn.context.refuse('TOO_MANY_UNSETTLED');
   const run = newRun(turn, given);
-  if (given.leaseMs !== undefined) {
+  if (given.leaseMs !== undefined && !mustQueue(turn, given.workflow)) {
     const token = leaseRun(turn, run, given.leaseMs, given.codeMark);
     return { stamp: run.stamp, token, ...versionsOf(turn.version) };
   }
@@ -160,6 +170,7 @@ function retryOrSettle(
   // After a recovery, waiting runs are flagged (`doubted`), because their answers may be lost. By a
   // retry, an administrator says that the run is right to wait, which only clears the flag.
   if (run.status !== 'failed') return lineOf(turn.shard, run).doubted?.delete(run.key) === true;
+  if (run.isShrunk) return turn.context.refuse('RETRY_UNSAFE', shrunkObstacle);
   const { version } = turn;
   const isDetachedFromParent = hasRule(version, 'retriesChildAlone') && hasParentCompleted === true;
   const refusalOf = isDetachedFromParent ? obstacleToRetry : refusalOfRetry;
@@ -175,6 +186,7 @@ export function refusalOfRetry(
   run: Run,
   how: Pick<RetryCircumstances, 'version'>,
 ): string | undefined {
+  if (run.isShrunk) return shrunkObstacle;
   if (run.parent === undefined || hasFailedUndos(run)) return obstacleToRetry(run, how);
   // Its parent has seen the failure, and may have undone the work that the child was a part of.
   return hasRule(how.version, 'retriesChildAlone')

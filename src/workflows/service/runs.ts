@@ -8,6 +8,7 @@ import { hasBuffers } from '../buffers.ts';
 import { kommanderProblem } from '../problems.ts';
 import { hasRule } from './earlier/rules.ts';
 import { type Change, type Entry, hasEffect, isNote, isStop, noteOf, sizeOf } from './entries.ts';
+import { endOvertaking, unhold } from './held-runs.ts';
 import {
   answerParent,
   keepingParentInformed,
@@ -16,6 +17,7 @@ import {
   stopChildren,
 } from './messages.ts';
 import { indexUnsettled, keep, unretainRun } from './retention.ts';
+import { countGrowth } from './room.ts';
 import {
   type EndStatus,
   isEnd,
@@ -54,7 +56,8 @@ export function addRun({ runs, lines }: Shard, run: Run): void {
 }
 
 /** Moves a run between the indexes. A run that leaves `running` loses its lease. */
-export function setStatus({ shard, context }: Turn, run: Run, status: RunStatus): void {
+export function setStatus(turn: Turn, run: Run, status: RunStatus): void {
+  const { shard, context } = turn;
   const { key, status: before } = run;
   if (status === before) return;
   const line = lineOf(shard, run);
@@ -64,9 +67,12 @@ export function setStatus({ shard, context }: Turn, run: Run, status: RunStatus)
   run.status = status;
   run.sinceMs = context.timeMs;
   if (before === 'ready' || before === 'stuck') line[before].delete(key);
+  if (before === 'ready') unhold(shard, key);
   if (status === 'ready' || status === 'stuck') line[status].add(key);
   if (status === 'ready' && line.ready.size === 1) context.emit('ready', nameOf(key).workflow);
   if (before === 'stuck') run.error = undefined;
+  // `endRun` counts a run once it has its result.
+  if (!isEnd(status)) countGrowth(turn, run, before === 'running');
   if (before !== 'running') return;
   takeArrived(run);
   assert(shard.leases.delete(key), 'a running run has a lease');
@@ -249,12 +255,14 @@ export function endRun(turn: Turn, run: Run, end: End, resultSize = 0): void {
     for (const { name } of run.waits?.filter(hasEffect) ?? [])
       run.history.push(entryOf(turn, run, noteOf('unused', name)));
   closeWaits(turn, run);
-  const { arrived = [] } = run;
+  const { arrived = [], status: before } = run;
   setStatus(turn, run, status);
   if (status === 'completed') noteUnused(turn, run, arrived);
   run.result = result;
   run.error = error;
   run.size += resultSize;
+  countGrowth(turn, run, before === 'running');
+  endOvertaking(turn, run);
   // A child is pinned (exempt from eviction) so that its parent can undo it, which applies only if
   // it has completed. Once a run cannot be undone any more, its own children are unpinned too.
   if (run.isPinned && status !== 'completed') run.isPinned = false;
@@ -271,6 +279,7 @@ export function endRun(turn: Turn, run: Run, end: End, resultSize = 0): void {
 /** Makes a run that has ended ready again, for a retry or for an undo. */
 export function reopen(turn: Turn, run: Run): void {
   assert(isEnd(run.status), 'only a run that has ended is reopened');
+  assert(!run.isShrunk, 'no worker gets a run that has shrunk');
   unretainRun(turn.shard, run);
   if (run.status === 'completed') run.size -= storableCopy('the result', run.result).size;
   run.result = undefined;

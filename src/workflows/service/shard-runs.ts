@@ -71,3 +71,13 @@ function tryPack({ runs }: AnyShard, key: string): boolean {
 export function oldestOf(shard: Shard, { keys: [oldest] }: RetainedRuns): Run {
   return indexedRun(shard, must(oldest, 'the limits have room for one run'));
 }
+
+/** The keys of the oldest runs in a list, without copying the rest. */
+export function firstKeysOf(list: RetainedRuns | undefined, count: number): string[] {
+  const keys: string[] = [];
+  for (const key of list?.keys ?? []) {
+    if (keys.length === count) break;
+    keys.push(key);
+  }
+  return keys;
+}

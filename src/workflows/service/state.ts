@@ -5,6 +5,7 @@
 
 import { must } from '../../base/assert.ts';
 import { type CommandContext, type Schema, unchecked } from '../../index.ts';
+import type { Room } from '../../ports/service-steps.ts';
 import type { Problem } from '../problems.ts';
 import type { Entry, RemainingEffect } from './entries.ts';
 import type { Ids } from './ids.ts';
@@ -15,11 +16,11 @@ export { keyOf, nameOf, type RunName, serviceName, shardKeys, shardOf } from './
 export { type Address, type EndStatus, isEnd, type RunStatus, runStatuses } from './v1/state.ts';
 
 /**
- * The present version of the service. It shares its code with versions 2 to 5, which must keep
+ * The present version of the service. It shares its code with versions 2 to 6, which must keep
  * computing the same results. So whatever is new depends on a rule of `earlier/rules.ts`, or on a
  * field that the earlier versions never store.
  */
-export const serviceVersion = 6;
+export const serviceVersion = 7;
 
 /** Logs are replayed with these numbers, so they change only with a new version of the service. */
 export const limits = {
@@ -46,9 +47,11 @@ export const limits = {
    */
   keptCountMax: 2_048,
   keptSizeMax: 4 * 1_048_576,
-  /** Likewise for the runs beyond those limits that need an administrator. */
+  /** In version 6, likewise for the runs beyond those limits that need an administrator. */
   unsettledCountMax: 2_048,
   unsettledSizeMax: 16 * 1_048_576,
+  /** How many unsettled runs of a shard shrink at one step of the leader. */
+  shrunkCountMax: 256,
   /** A full memory drops no run this soon after its end, so that its caller gets the result. */
   keptMsMin: 10_000,
   /**
@@ -109,8 +112,10 @@ export interface Run {
   /** Replaces every `uid` in the idempotency keys of the present history. See `key-base.ts`. */
   keyBase?: string;
   /** The input of the start, even after the run has continued as new. */
-  readonly input: unknown;
-  readonly inputSize: number;
+  input: unknown;
+  inputSize: number;
+  /** Stands for an input that was dropped when the run shrank. */
+  inputHash?: string;
   readonly startedAtMs: number;
   status: RunStatus;
   /** When the status last changed. */
@@ -118,6 +123,8 @@ export interface Run {
   history: Entry[];
   /** Bytes of the input, the history, the signals, the progress and the result. */
   size: number;
+  /** Its part of `Usage.openSize`. */
+  counted?: number | undefined;
   /**
    * The entries of the waits that have not ended. Invariant: not empty, and a run that has ended
    * has only calls and children here.
@@ -188,6 +195,8 @@ export interface Run {
   hasStoppedChildren?: boolean;
   /** It was cancelled with `force`, so nothing may run its undos. */
   isForced?: boolean;
+  /** It has lost its large values (`shrinking.ts`), and so is never reopened. */
+  isShrunk?: true;
   result?: unknown;
   /** Why it has failed, or is stuck. */
   error?: string | undefined;
@@ -266,6 +275,30 @@ export interface Line {
   doubted?: Map<string, Set<string>>;
   /** The runs that were under way at a restore, until an administrator has settled them. */
   restored?: Set<string>;
+  /** From version 7 on. Absent until a run has grown enough to count. */
+  usage?: Usage;
+}
+
+/** The bytes by which the runs of a line have grown since their starts. See `room.ts`. */
+export interface Usage {
+  /** Invariant: the sum of `counted` of its runs, which only those have that have not ended. */
+  openSize: number;
+  /** Of the run that a worker has last given back. */
+  lastSize: number;
+  /** That run was a child. */
+  isChild?: boolean;
+  /** Of the runs that have ended within `period`, the last in which a counted one has. */
+  endedSize: number;
+  period: number;
+}
+
+/** A held run that has begun although there was no room. */
+export interface Overtaking {
+  readonly key: string;
+  /** When it began, or ended. */
+  readonly atMs: number;
+  /** For how long no further run may do so; 0 once it has ended. */
+  readonly pauseMs: number;
 }
 
 /** The keys of the ended runs that a shard still keeps, oldest first, and their bytes. */
@@ -292,9 +325,19 @@ export interface Shard {
   lastToken: number;
   readonly failed: RetainedRuns;
   readonly finished: RetainedRuns;
-  /** The runs for which those two had no room, and that are unsettled or were restored. */
+  /**
+   * The runs for which those two had no room, and that are unsettled or were restored. From version
+   * 7 on, such a run comes here at once.
+   */
   setAside?: RetainedRuns;
-  /** How many runs `setAside` has had no room for, and the last of them. */
+  /** From version 7 on: the runs of `setAside` that have shrunk, or had nothing to lose. */
+  shrunk?: RetainedRuns;
+  /** What the leader has last told. It is the room of the whole partition. */
+  room?: Room;
+  /** By workflow: the ready runs that wait for room, oldest first. Invariant: no set is empty. */
+  held?: Map<string, Set<string>>;
+  overtaking?: Overtaking;
+  /** In version 6: how many runs `setAside` has had no room for, and the last of them. */
   lostUnsettled?: { readonly count: number; readonly workflow: string; readonly atMs: number };
   /** When a full memory has last displaced a run. */
   shedAtMs?: number;
@@ -317,6 +360,10 @@ export type AnyShard = Pick<
   | 'failed'
   | 'finished'
   | 'setAside'
+  | 'shrunk'
+  | 'room'
+  | 'held'
+  | 'overtaking'
   | 'lostUnsettled'
   | 'shedAtMs'
   | 'places'
@@ -349,11 +396,13 @@ export const events: {
 } = { ready: unchecked(), arrived: unchecked(), unlisted: unchecked(), ended: unchecked() };
 
 /** The context of the service's commands. */
-export type Context = CommandContext<typeof events>;
+export type Context = CommandContext<typeof events> & { readonly _isMessage?: boolean };
 
 /** The scope of one running command. It has nothing to do with a turn of the node's loop. */
 export interface Turn {
   readonly shard: Shard;
+  /** All shards of the partition. A command may only read the others. */
+  readonly state: Shards;
   readonly context: Context;
   /** The version of the service that runs the command, from 2 on. */
   readonly version: number;

@@ -370,12 +370,12 @@ export type Backlog = readonly [shard: string, ready: readonly string[]];
 
 /** The backlogs of one partition. */
 export function backlogsOf(state: Shards): Backlog[] {
-  const keptCountOf = ({ failed, finished, setAside }: AnyShard): number =>
-    failed.keys.size + finished.keys.size + (setAside?.keys.size ?? 0);
+  const keptCountOf = ({ failed, finished, setAside, shrunk }: AnyShard): number =>
+    failed.keys.size + finished.keys.size + (setAside?.keys.size ?? 0) + (shrunk?.keys.size ?? 0);
   return [...state]
     .filter(([, shard]) => shard.runs.size > keptCountOf(shard))
-    .map(([key, { lines }]) => [
+    .map(([key, { lines, held }]) => [
       key,
-      [...lines.keys()].filter((name) => lines.get(name)?.ready.size),
+      [...lines.keys()].filter((name) => lines.get(name)?.ready.size || held?.has(name)),
     ]);
 }

@@ -1,7 +1,7 @@
 // Workflows reach their limits. Some seeds have little room for ended runs. In the others, large
-// results or a backlog fill the heap or a quota. After the faults every accepted run must end, and
-// the cluster must take new writes again. A run whose undo has failed must still be found, unless a
-// finding reports its loss, and the id of a dropped run must prevent a second start.
+// results, a backlog, unsettled runs or runs that have begun fill the heap or a quota. After the
+// faults every accepted run must end, and the cluster must take new writes again. A run whose undo
+// has failed must still be found, and the id of a dropped run must prevent a second start.
 
 import { must } from '../../../src/base/assert.ts';
 import { isKommanderError } from '../../../src/base/errors.ts';
@@ -11,14 +11,14 @@ import type { Workflows } from '../../../src/workflows/index.ts';
 import { limits } from '../../../src/workflows/service/state.ts';
 import { type Model, type ModelClient, type ModelProcess, within } from './support/model.ts';
 import { serviceParts } from './support/service-model.ts';
-import { gaugeOf, openCountOf, watchHeap } from './workflow-limits/heap.ts';
+import { gaugeOf, openCountOf, watchBegun, watchHeap } from './workflow-limits/heap.ts';
 import {
   cancelDue,
   newOrder,
+  receiptOf,
   type Service,
   secondStartRule,
   serviceWithDeposits,
-  shardOfOrder,
   tryStart,
   workflowsOf,
 } from './workflow-limits/orders.ts';
@@ -26,9 +26,9 @@ import {
   type Counter,
   counters,
   isDoomed,
+  lowConcurrency,
   memory,
   type Order,
-  orderBytesMax,
   planOf,
   type Story,
 } from './workflow-limits/story.ts';
@@ -38,7 +38,7 @@ import { leaseMs, WorkerProcess } from './workflows/worker-process.ts';
 interface Stage extends Story {
   readonly service: Service;
   readonly workers: Map<ModelProcess, WorkerProcess>;
-  /** Resolves when the workers may begin. In a backlog, that is when memory is full. */
+  /** Resolves when the workers may begin. In a backlog, that is when no more is started. */
   readonly work: PromiseWithResolvers<void>;
 }
 
@@ -75,7 +75,7 @@ export const model: Model<StateMachine, Counter> = {
       ...{ run, plan, orders: [], processes: new Map(), startingCount: 0 },
       ...{ service: serviceWithDeposits(), workers: new Map(), work: Promise.withResolvers() },
     };
-    if (plan.filling !== 'backlog') stage.work.resolve();
+    if (plan.filling !== 'backlog' && plan.filling !== 'begun') stage.work.resolve();
     if (plan.hasQuota) run.count('quota');
     return {
       ...serviceParts(() => stage.service),
@@ -99,9 +99,10 @@ function startWorker(stage: Stage, process: ModelProcess): void {
   const access = throughNode(process.node, service);
   const worker = new WorkerProcess(process, access, { name: nodeId, version: 0 });
   stage.workers.set(process, worker);
+  const slots = stage.plan.filling === 'begun' && { concurrency: lowConcurrency };
   void stage.work.promise.then(() =>
     worker.unlessKilled(async (flows) =>
-      flows.work(workflowsOf(stage, service, worker), { leaseMs, onError() {} }),
+      flows.work(workflowsOf(stage, service, worker), { leaseMs, ...slots, onError() {} }),
     ),
   );
 }
@@ -153,7 +154,7 @@ async function finish(stage: Stage, process: ModelProcess): Promise<void> {
   const { run } = stage;
   const flows = flowsOf(stage, process);
   const ending = new AbortController();
-  const watching = watchHeap(stage, process, ending.signal);
+  const watching = [watchHeap, watchBegun].map((watch) => watch(stage, process, ending.signal));
   const endMs = run.nowMs() + patienceMs;
   await within(process, async () => {
     await fill(stage, flows);
@@ -164,7 +165,7 @@ async function finish(stage: Stage, process: ModelProcess): Promise<void> {
     await checkIds(stage, flows);
   });
   ending.abort();
-  await watching;
+  await Promise.all(watching);
   for (const worker of stage.workers.values()) worker.kill();
 }
 
@@ -220,34 +221,19 @@ async function checkUnsettled(stage: Stage, process: ModelProcess): Promise<void
   const { run, orders } = stage;
   const flows = flowsOf(stage, process);
   const listed = await patiently(stage, () => flows.list({ unsettled: true, limit: 1_000 }));
-  for (const { id } of orders.filter(({ hasFailedUndo }) => hasFailedUndo)) {
+  for (const order of orders.filter(({ hasFailedUndo }) => hasFailedUndo)) {
+    const { id } = order;
     const details = await patiently(stage, () => flows.inspect('order', id));
     const isNamed = details?.remaining.some(({ name }) => name === 'charge') === true;
-    const isFound = isNamed && listed.some((each) => each.id === id);
-    const isExcused =
-      details === undefined && mayBeDropped(stage, id) && (await isLossReported(process));
+    const [charge, first] = details?.steps ?? [];
     run.check(
-      isFound || isExcused,
-      'A run with remaining effects can be found, unless a finding reports that there was no room',
+      isNamed && charge?.result === receiptOf(stage, order) && listed.some((it) => it.id === id),
+      'A run with remaining effects can be found, with the results that their undos need',
       () => `${id} is ${details?.status ?? 'gone'}, with ${JSON.stringify(details?.remaining)}`,
     );
-    run.count(isFound ? 'unsettled' : 'reported');
+    run.count('unsettled');
+    if (String(first?.result).includes('dropped')) run.count('shrunk');
   }
-}
-
-/** Whether the runs with a failed undo may have exceeded their own limits in the run's shard. */
-function mayBeDropped({ orders, plan: { lowered } }: Stage, id: string): boolean {
-  const { unsettledCountMax = Infinity, unsettledSizeMax = Infinity } = lowered;
-  const shard = shardOfOrder(id);
-  const { length } = orders.filter((each) => isDoomed(each) && shardOfOrder(each.id) === shard);
-  return length > unsettledCountMax || length * orderBytesMax > unsettledSizeMax;
-}
-
-async function isLossReported({ node }: ModelProcess): Promise<boolean> {
-  const { findings } = await node.explain();
-  return findings.some(
-    ({ cause, summary }) => cause === 'runs-dropped' && summary.includes('unsettled'),
-  );
 }
 
 async function checkIds(stage: Stage, flows: Workflows): Promise<void> {

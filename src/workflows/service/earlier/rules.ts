@@ -57,6 +57,12 @@ const firstVersions = {
   setsRunsAside: 6,
   /** The command `shed` drops ended runs while a node's memory is full. */
   shedsRuns: 6,
+
+  /**
+   * The leader tells the room. Runs that have not begun wait for it, and unsettled runs shrink
+   * and refuse new ones, but are never dropped.
+   */
+  keepsWithinRoom: 7,
 } as const;
 
 /** Whether this version of the service follows the rule. */

@@ -3,10 +3,11 @@
 
 import { memoryShares } from '../../../../src/base/thresholds.ts';
 import type { MemoryGauge } from '../../../../src/ports/memory-gauge.ts';
-import type { Shard, State } from '../../../../src/workflows/service/state.ts';
+import { indexedRun } from '../../../../src/workflows/service/shard-runs.ts';
+import { isEnd, type Shard, type State } from '../../../../src/workflows/service/state.ts';
 import { storeOf } from '../../../support/journal-probe.ts';
 import type { ModelProcess } from '../support/model.ts';
-import { memory, type Story } from './story.ts';
+import { lowConcurrency, memory, orderBytesMax, type Story } from './story.ts';
 
 /** A full node has read its gauge, told its peers, and applied what was under way by then. */
 const settlingElections = 3;
@@ -61,6 +62,26 @@ export async function watchHeap(story: Story, process: ModelProcess, signal: Abo
     );
   }
   if (isUsedUp) run.count('reserveUsed');
+}
+
+/** Checks in the healed cluster that the runs which have begun keep within the quota. */
+export async function watchBegun({ run, plan }: Story, process: ModelProcess, signal: AbortSignal) {
+  const bytesMax = memory.quotaBytes + 3 * lowConcurrency * orderBytesMax;
+  let hasHeld = false;
+  while (!signal.aborted && plan.filling === 'begun') {
+    await run.sleep(200);
+    const shards = shardsOf(process);
+    hasHeld ||= shards.some(({ held }) => held?.size);
+    const bytes = shards
+      .flatMap((shard) => Array.from(shard.runs.keys(), (key) => indexedRun(shard, key)))
+      .reduce((sum, { status, size }) => (isEnd(status) ? sum : sum + size), 0);
+    run.check(
+      bytes <= bytesMax,
+      'Accepted runs pass a quota by no more than what the workers held',
+      () => `they have ${bytes} bytes instead of at most ${bytesMax}`,
+    );
+  }
+  if (hasHeld) run.count('held');
 }
 
 function heapBytesOf(process: ModelProcess | undefined): number {

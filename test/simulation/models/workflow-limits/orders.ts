@@ -42,9 +42,10 @@ export function workflowsOf(story: Story, service: Service, worker: WorkerProces
       'the order was drawn',
     );
     const { fate, stepMs, resultLength } = order;
-    const charge = ({ idempotencyKey }: StepContext): void => {
+    const charge = ({ idempotencyKey }: StepContext): string => {
       order.chargeKey ??= idempotencyKey;
       story.run.check(order.chargeKey === idempotencyKey, secondStartRule, () => order.id);
+      return receiptOf(story, order);
     };
     const undo = (): void => {
       order.hasFailedUndo = isDoomed(order);
@@ -59,6 +60,7 @@ export function workflowsOf(story: Story, service: Service, worker: WorkerProces
     if (order.hasChild) await flow.child('part', part, undefined);
     if (order.hasCall) await flow.call('deposit', service.commands.deposit, order.id);
     await flow.step('second', fetch);
+    if (story.plan.filling === 'begun') await flow.sleep('pause', 3_000);
     if (fate === 'cancelled') await flow.waitFor('never');
     if (fate !== 'completed') throw new Error('the order fails');
   }
@@ -66,11 +68,17 @@ export function workflowsOf(story: Story, service: Service, worker: WorkerProces
   return [defineWorkflow('order', body), part] as Workflow[];
 }
 
+/** The result of an order's charge, which whoever undoes that needs. */
+export function receiptOf({ plan }: Story, { id }: Order): string {
+  return id.padEnd(plan.filling === 'unsettled' ? 5_000 : 0, '.');
+}
+
 export const secondStartRule = 'The id of a run prevents a second start, also if it was dropped';
 
 export function newOrder({ run: { random }, plan, orders }: Story): Order {
   const mayBeDoomed = orders.filter(isDoomed).length < plan.doomedCountMax;
-  const isDoomedNow = mayBeDoomed && random.below(plan.filling === 'lists' ? 3 : 8) === 0;
+  const rarity = plan.filling === 'unsettled' ? 1 : plan.filling === 'lists' ? 3 : 8;
+  const isDoomedNow = mayBeDoomed && random.below(rarity) === 0;
   const order: Order = {
     id: idOf(orders.length, plan.filling === 'lists' ? shardKeys.slice(0, 2) : shardKeys),
     fate: oneOf(random, isDoomedNow ? (['stranded', 'cancelled'] as const) : fates),
@@ -86,7 +94,7 @@ export function newOrder({ run: { random }, plan, orders }: Story): Order {
   return order;
 }
 
-export function shardOfOrder(id: string): string {
+function shardOfOrder(id: string): string {
   return byName({ workflow: 'order', id });
 }
 
@@ -95,13 +103,15 @@ function idOf(number: number, shards: readonly string[]): string {
     if (shards.includes(shardOfOrder(`${number}-${count}`))) return `${number}-${count}`;
 }
 
-/** @returns false if memory is full */
+/** @returns false if memory, or the room for unsettled runs, is full */
 export async function tryStart(story: Story, flows: Workflows, order: Order): Promise<boolean> {
   try {
     await flows.start('order', 'x'.repeat(story.plan.inputLength), { id: order.id });
   } catch (error) {
-    if (!isKommanderError(error, 'MEMORY_FULL')) throw error;
-    story.run.count('refused');
+    const isForUnsettled =
+      isKommanderError(error, 'COMMAND_REFUSED') && error.details.refusal === 'TOO_MANY_UNSETTLED';
+    if (!isForUnsettled && !isKommanderError(error, 'MEMORY_FULL')) throw error;
+    story.run.count(isForUnsettled ? 'refusedForUnsettled' : 'refused');
     return false;
   }
   order.isAccepted = true;

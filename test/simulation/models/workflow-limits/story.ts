@@ -10,7 +10,9 @@ export const counters = {
   refused: 'starts that were refused with MEMORY_FULL',
   dropped: 'runs that were dropped, and whose ids prevented a second start',
   unsettled: 'runs with a failed undo that were still found',
-  reported: 'such runs that were dropped, as a finding said',
+  shrunk: 'such runs that had shrunk',
+  refusedForUnsettled: 'starts that were refused because unsettled runs filled their room',
+  held: 'runs of the model in which accepted runs waited for their room',
   reserveUsed: 'runs of the model in which the workers used up the reserve of the heap',
   quota: 'runs of the model with a quota',
 } as const;
@@ -35,8 +37,11 @@ export interface Order {
 }
 
 export interface Plan {
-  /** What fills up: the lists of ended runs, or memory, by results or by runs without a worker. */
-  readonly filling: 'lists' | 'results' | 'backlog';
+  /**
+   * What fills up: the lists of ended runs; memory, by results or by runs without a worker; or the
+   * room for unsettled runs, or for those that have begun.
+   */
+  readonly filling: 'lists' | 'results' | 'backlog' | 'unsettled' | 'begun';
   readonly hasQuota: boolean;
   readonly inputLength: number;
   readonly resultLengths: readonly number[];
@@ -63,17 +68,20 @@ export interface Story {
 export const memory = { limitBytes: 8_000_000, baseBytes: 4_400_000, quotaBytes: 1_700_000 };
 /** No order with a small input has more bytes. */
 export const orderBytesMax = 35_000;
+/** Of a worker, where a backlog of small runs grows once they begin. */
+export const lowConcurrency = 4;
 
 export function planOf({ settings: { seed }, random }: ModelRun<Counter>): Plan {
   const hasQuota = seed % 4 === 0;
   const roomy = { hasQuota, doomedCountMax: 8, lowered: {} };
   const results = { inputLength: 0, resultLengths: [15_000], openCountMax: 24 };
+  if (seed % 16 === 8) return { filling: 'begun', ...roomy, ...results, openCountMax: 120 };
+  if (seed % 16 === 9 || seed % 16 === 12)
+    return { filling: 'unsettled', ...roomy, ...results, doomedCountMax: Infinity };
   if (seed % 4 === 2) {
     const lowered = {
       keptCountMax: oneOf(random, [1, 3, 100]),
       keptSizeMax: oneOf(random, [20_000, 70_000]),
-      unsettledCountMax: oneOf(random, [2, 100]),
-      unsettledSizeMax: oneOf(random, [70_000, 4_000_000, 4_000_000]),
     };
     const mixed = { resultLengths: [10, 15_000], doomedCountMax: 20 };
     return { filling: 'lists', ...roomy, ...results, ...mixed, lowered };

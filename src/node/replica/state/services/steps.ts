@@ -4,7 +4,7 @@
 // next timer is due. Before a switch, the replicas try the migration in a dry run.
 
 import type { MigrationRequest } from '../../../../ports/builds.ts';
-import type { Agenda } from '../../../../ports/service-steps.ts';
+import type { Agenda, Room } from '../../../../ports/service-steps.ts';
 import type { NodeId } from '../../../../ports/transport.ts';
 import type { PartitionId } from '../../../../ports/wal.ts';
 import type { LogIndex, ReplicaId, Term } from '../../../../raft/types.ts';
@@ -23,6 +23,14 @@ export interface ServiceSteps<Partition> {
   isSurveying: boolean;
   /** When a full memory may next have the services drop data. */
   shedAtTick: number;
+  /** When the partitions of the workflows are next told their room, if they need that. */
+  roomAtTick: number;
+  /** How many nodes were short of memory at the last tick. */
+  shortageCount: number;
+  /** The room for workflows that each peer has last offered, and when it is asked again. */
+  readonly peerRooms: Map<NodeId, { room: Room | undefined; askAtTick: number }>;
+  /** The partitions whose step `room` is not applied yet. */
+  readonly tellingRoom: Set<Partition>;
   /** The machines whose partitions are being switched, which happens one after the other. */
   readonly switchingMachines: Set<string>;
   /** Whether a dry run is under way for a switch that the option `holdVersions` forbids. */
@@ -102,6 +110,10 @@ export function newServiceSteps<Partition>(): ServiceSteps<Partition> {
     surveyAtTick: 0,
     isSurveying: false,
     shedAtTick: 0,
+    roomAtTick: 0,
+    shortageCount: 0,
+    peerRooms: new Map(),
+    tellingRoom: new Set(),
     switchingMachines: new Set(),
     isTryingHeld: false,
     dryRunsMs: 0,

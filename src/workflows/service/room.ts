@@ -1,0 +1,129 @@
+// Counts the memory that the runs of a partition take, and says whether a further one has room.
+// Memory is not replicated, so the leader tells the shards their partition's room (`room-step.ts`).
+// A command reads these counts in all shards of its partition, because a 32nd of a small room may
+// be less than one run. It still changes only its own shard.
+
+import type { Room } from '../../ports/service-steps.ts';
+import { hasRule } from './earlier/rules.ts';
+import { isEnd, limits, lineOf, type Run, type Shards, type Turn, type Usage } from './state.ts';
+
+/** Logs are replayed with these numbers, so they change only with a new version of the service. */
+export const roomLimits = {
+  /** Until the leader has told the room, which takes it about a tick after the first start. */
+  firstRunBytes: 1_048_576,
+  /** A run that has grown by fewer bytes is not counted: it took about as many when it started. */
+  countedSizeMin: 1_024,
+  /** The bytes of a run that has just ended count in part, because they can soon be dropped. */
+  endedWeight: 2 / 3,
+  /** A workflow whose runs take less of the room is not what fills it, and so never waits. */
+  ownShareMin: 1 / 12,
+  /** Likewise for children. Their parents may fill the room, and end only after them. */
+  childShareMin: 1 / 2,
+  /** With this share in shrunk runs, the workflows that have unsettled runs begin no further. */
+  shrunkShareMax: 2 / 3,
+} as const;
+
+/** Shards may differ after a merge, and a new one has not been told yet. */
+export function roomOf(state: Shards): Room | undefined {
+  let [runBytes, unsettledBytes] = [Infinity, Infinity];
+  for (const { room } of state.values()) {
+    runBytes = Math.min(runBytes, room?.runBytes ?? Infinity);
+    unsettledBytes = Math.min(unsettledBytes, room?.unsettledBytes ?? Infinity);
+  }
+  return runBytes === Infinity ? undefined : { runBytes, unsettledBytes };
+}
+
+/** The bytes of one list of ended runs in all shards. */
+export function listSizeOf(state: Shards, list: 'setAside' | 'shrunk'): number {
+  let size = 0;
+  for (const shard of state.values()) size += shard[list]?.size ?? 0;
+  return size;
+}
+
+/**
+ * Brings the usage of a run's workflow up to date. The input does not count, because it was there
+ * before the run began.
+ *
+ * @param isReleased a worker has just given the run back
+ */
+export function countGrowth(turn: Turn, run: Run, isReleased = false): void {
+  if (!hasRule(turn.version, 'keepsWithinRoom')) return;
+  const grownSize = run.size - run.inputSize - (run.continuation?.inputSize ?? 0);
+  const size = grownSize < roomLimits.countedSizeMin ? 0 : grownSize;
+  const line = lineOf(turn.shard, run);
+  if (size === 0 && line.usage === undefined) return;
+  line.usage ??= { openSize: 0, lastSize: 0, endedSize: 0, period: 0 };
+  const { usage } = line;
+  const openSize = isEnd(run.status) ? 0 : size;
+  usage.openSize += openSize - (run.counted ?? 0);
+  if (openSize > 0 || run.counted !== undefined) run.counted = openSize || undefined;
+  if (isReleased) [usage.lastSize, usage.isChild] = [size, run.parent !== undefined];
+  if (!isEnd(run.status) || size === 0) return;
+  const { timeMs } = turn.context;
+  usage.endedSize = endedSizeOf(usage, timeMs) + size;
+  usage.period = periodOf(timeMs);
+}
+
+/** A full memory drops no run just after its end, so its bytes count for up to that long. */
+function periodOf(timeMs: number): number {
+  return Math.floor(timeMs / limits.keptMsMin);
+}
+
+/** No counted run of the line has ended since this time. */
+export function lastEndMsOf(usage: Usage | undefined): number {
+  return usage === undefined ? 0 : (usage.period + 1) * limits.keptMsMin;
+}
+
+function endedSizeOf({ endedSize, period }: Usage, timeMs: number): number {
+  return period === periodOf(timeMs) ? endedSize : 0;
+}
+
+/** The bytes that the runs of a workflow take, and that those with a worker are about to take. */
+function usedSizeOf(state: Shards, workflow: string, timeMs: number): number {
+  let [size, runningCount, lastSizes, lastCount] = [0, 0, 0, 0];
+  for (const { lines, failed, finished, setAside } of state.values()) {
+    const line = lines.get(workflow);
+    runningCount += line?.counts.running ?? 0;
+    if (line?.usage === undefined) continue;
+    const keptSize = failed.size + finished.size + (setAside?.size ?? 0);
+    const endedSize = Math.min(endedSizeOf(line.usage, timeMs), keptSize);
+    size += line.usage.openSize + Math.floor(roomLimits.endedWeight * endedSize);
+    lastSizes += line.usage.lastSize;
+    lastCount += 1;
+  }
+  return size + runningCount * Math.floor(lastSizes / Math.max(1, lastCount));
+}
+
+function hasUnsettled(state: Shards, workflow: string): boolean {
+  for (const { lines } of state.values()) if (lines.get(workflow)?.unsettled?.size) return true;
+  return false;
+}
+
+/** Whether new runs of a workflow are refused until an administrator has settled others. */
+export function refusesRuns(state: Shards, workflow: string): boolean {
+  const size = listSizeOf(state, 'shrunk');
+  if (size === 0) return false;
+  return size >= (roomOf(state)?.unsettledBytes ?? Infinity) && hasUnsettled(state, workflow);
+}
+
+/** Which runs take the room that a run of this workflow needs to begin; undefined if it may. */
+export function obstacleToBegin(
+  state: Shards,
+  workflow: string,
+  timeMs: number,
+): 'begun' | 'unsettled' | undefined {
+  const ownSize = usedSizeOf(state, workflow, timeMs);
+  let size = listSizeOf(state, 'shrunk');
+  if (ownSize + size === 0) return undefined;
+  const runBytes = roomOf(state)?.runBytes ?? roomLimits.firstRunBytes;
+  if (size >= roomLimits.shrunkShareMax * runBytes && refusesRuns(state, workflow))
+    return 'unsettled';
+  if (ownSize < roomLimits.ownShareMin * runBytes) return undefined;
+  const hasChildren = [...state.values()].some(({ lines }) => lines.get(workflow)?.usage?.isChild);
+  if (hasChildren && ownSize < roomLimits.childShareMin * runBytes) return undefined;
+  const workflows = new Set<string>();
+  for (const { lines } of state.values())
+    for (const [name, { usage }] of lines) if (usage !== undefined) workflows.add(name);
+  for (const name of workflows) size += usedSizeOf(state, name, timeMs);
+  return size >= runBytes ? 'begun' : undefined;
+}
