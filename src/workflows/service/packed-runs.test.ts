@@ -31,11 +31,13 @@ function sleeping(key = 'w/a', more: Partial<Run> = {}): Run {
 }
 
 function turnWith(runs: readonly Run[]): Turn & { readonly timers: string[] } {
-  const shard: Shard = shardIn(new Map(), '');
+  const state = new Map();
+  const shard: Shard = shardIn(state, '');
   for (const run of runs) shard.runs.set(run.key, run);
   const timers: string[] = [];
   return {
     shard,
+    state,
     timers,
     version: 3,
     context: { setTimer: (id: string) => timers.push(id) } as never,

@@ -2,13 +2,20 @@
 // may take, has the oldest unsettled runs shrink if they exceed their part, and offers held runs to
 // the workers. The leader appends it when the room changes, and repeats it while there is work.
 
-import type { Room, RoomFacts } from '../../ports/service-steps.ts';
 import { overtake, planOvertaking } from './held-runs.ts';
 import { setUnsettledAside, shrinkOldest } from './retention.ts';
 import { listSizeOf, obstacleToBegin, roomOf } from './room.ts';
 import { firstKeysOf, indexedRun } from './shard-runs.ts';
 import { shrunkCopyOf } from './shrinking.ts';
-import { limits, type Overtaking, type Shards, shardKeys, shardOf, type Turn } from './state.ts';
+import {
+  limits,
+  type Overtaking,
+  type Room,
+  type Shards,
+  shardKeys,
+  shardOf,
+  type Turn,
+} from './state.ts';
 
 /** One shard's part of the step. */
 export interface RoomTask {
@@ -22,7 +29,9 @@ export interface RoomTask {
 }
 
 /** For the agenda. Undefined without a shard, because only a shard can store the room. */
-export function roomFactsOf(state: Shards): RoomFacts | undefined {
+export function roomFactsOf(
+  state: Shards,
+): { room: Room | undefined; shardShare: number; hasWork: boolean } | undefined {
   if (state.size === 0) return undefined;
   const room = roomOf(state);
   const shards = [...state.values()];

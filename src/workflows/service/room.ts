@@ -3,12 +3,20 @@
 // A command reads these counts in all shards of its partition, because a 32nd of a small room may
 // be less than one run. It still changes only its own shard.
 
-import type { Room } from '../../ports/service-steps.ts';
 import { hasRule } from './earlier/rules.ts';
-import { isEnd, limits, lineOf, type Run, type Shards, type Turn, type Usage } from './state.ts';
+import {
+  isEnd,
+  limits,
+  lineOf,
+  type Room,
+  type Run,
+  type Shards,
+  type Turn,
+  type Usage,
+} from './state.ts';
 
 /** Logs are replayed with these numbers, so they change only with a new version of the service. */
-export const roomLimits = {
+const roomLimits = {
   /** Until the leader has told the room, which takes it about a tick after the first start. */
   firstRunBytes: 1_048_576,
   /** A run that has grown by fewer bytes is not counted: it took about as many when it started. */

@@ -10,7 +10,7 @@ import type { Run } from './state.ts';
 import { isSameValue, storableCopy } from './values.ts';
 
 /** Logs are replayed with these numbers, so they change only with a new version of the service. */
-export const shrinkLimits = {
+const shrinkLimits = {
   /** Values up to these bytes stay, because they are mostly ids, which help to settle a run. */
   valueSizeMax: 256,
   inputSizeMax: 4_096,

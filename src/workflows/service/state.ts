@@ -5,7 +5,6 @@
 
 import { must } from '../../base/assert.ts';
 import { type CommandContext, type Schema, unchecked } from '../../index.ts';
-import type { Room } from '../../ports/service-steps.ts';
 import type { Problem } from '../problems.ts';
 import type { Entry, RemainingEffect } from './entries.ts';
 import type { Ids } from './ids.ts';
@@ -290,6 +289,14 @@ export interface Usage {
   /** Of the runs that have ended within `period`, the last in which a counted one has. */
   endedSize: number;
   period: number;
+}
+
+/** The bytes that the runs of a partition may take, as the leader's step `room` tells them. */
+export interface Room {
+  /** For what runs add to the state once they have begun. */
+  readonly runBytes: number;
+  /** For the ended runs that need an administrator. */
+  readonly unsettledBytes: number;
 }
 
 /** A held run that has begun although there was no room. */

@@ -17,7 +17,7 @@ function paying(validate: (input: number) => unknown, more: object = {}): object
 }
 
 const taking = { pay: () => {} };
-const doubling = paying((input) => ({ value: 2 * input }));
+const raising = paying((input) => ({ value: Math.max(2, input) }));
 const rejecting = paying(() => ({ issues: [{ message: 'too small' }] }));
 
 /** @param all the commands of each version; undefined for a plain one */
@@ -38,7 +38,7 @@ async function fateIn(versions: Versions, more: Partial<Relayed> = {}): Promise<
 test('a message waits for the first version that takes it, and has an input for each', async () => {
   assert.equal(await fateIn(versionsWith([taking, taking])), 'from 1: as it is');
   assert.equal(await fateIn(versionsWith([{}, rejecting, taking])), 'from 3: as it is');
-  const changing = versionsWith([taking, doubling, {}]);
+  const changing = versionsWith([taking, raising, {}]);
   assert.equal(await fateIn(changing), 'from 1: 1 2 MACHINE_VERSION');
 });
 
