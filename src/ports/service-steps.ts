@@ -119,8 +119,8 @@ export interface RoomFacts {
   readonly room: Room | undefined;
   /** Its share of the service's keys, as far as they are in use. */
   readonly shardShare: number;
-  /** Whether the step `room` is wanted even if the room is the same. */
-  readonly hasWork: boolean;
+  /** From when the step `room` is wanted even if the room is the same. It may be Infinity. */
+  readonly workAtMs: number;
 }
 
 /**

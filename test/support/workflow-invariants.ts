@@ -26,11 +26,15 @@ export function checkShard(shard: Shard): void {
       assert(line.counts[status] === count, 'a line counts the runs of each status');
     }
     const held = shard.held?.get(workflow);
-    assert(held?.size !== 0, 'a queue of held runs is not empty');
-    const readyCount = line.ready.size + (held?.size ?? 0);
+    const heldCounts = [...(held?.values() ?? [])].map(({ keys }) => keys.size);
+    assert(held?.size !== 0 && !heldCounts.includes(0), 'a queue of held runs is not empty');
+    const readyCount = heldCounts.reduce((sum, count) => sum + count, line.ready.size);
     assert(readyCount === line.counts.ready, 'a ready run is in its line, or held');
-    const openSize = workflowRuns.reduce((sum, { counted = 0 }) => sum + counted, 0);
-    assert((line.usage?.openSize ?? 0) === openSize, 'a line sums up the growth of its runs');
+    for (const [level, { openSize }] of line.usages ?? []) {
+      const runsOfLevel = workflowRuns.filter(({ depth = 0 }) => depth === level);
+      const size = runsOfLevel.reduce((sum, { counted = 0 }) => sum + counted, 0);
+      assert(openSize === size, 'a level sums up the growth of its runs');
+    }
     assert(line.stuck.size === line.counts.stuck, 'a line has exactly its stuck runs');
   }
   for (const { keys, size, largest } of listsOf(shard)) {

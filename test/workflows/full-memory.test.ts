@@ -49,7 +49,11 @@ async function withGauge() {
     memory.share = share;
     await cluster.advance(3_000);
   }
-  return Object.assign(cluster, { fill });
+  /** Unlike a long `advance`, this skips no tick. */
+  async function live(ms: number): Promise<void> {
+    for (let passedMs = 0; passedMs < ms; passedMs += 1_000) await cluster.advance(1_000);
+  }
+  return Object.assign(cluster, { fill, live });
 }
 
 async function isAccepted(write: Promise<unknown>): Promise<boolean> {
@@ -230,5 +234,49 @@ test('a worker keeps the functions of waiting runs only within a share of the he
   for (const id of ids) await flows.signal(idle, id, 'go', 1);
   for (const id of ids) await flows.result(idle, id);
   assert.deepEqual([...new Set(replayed)], ['1', '2']);
+  await flows.close();
+});
+
+test('a peak of the heap shrinks no unsettled run, but a lasting lack of memory does (slow)', async () => {
+  await using cluster = await withGauge();
+  const flows = openWorkflows(cluster.node('a'));
+  const order = defineWorkflow('order', async (flow) => {
+    await flow.step('book', () => 1, { attempts: 1, undo: () => assert.fail('it is down') });
+    await flow.step('fetch', () => 'x'.repeat(200_000));
+    throw new Error('no');
+  });
+  flows.work([order], quiet);
+  for (const id of ['1', '2', '3']) await assert.rejects(flows.run(order, undefined, { id }));
+  const isWhole = async (): Promise<boolean> =>
+    (await flows.inspect(order, '1'))?.steps[1]?.result !== '(dropped to make room)';
+  for (const ms of [20_000, 20_000, 60_000]) {
+    await cluster.fill(0.1);
+    assert.equal(await isWhole(), true);
+    await cluster.fill(0.75);
+    await cluster.live(ms);
+  }
+  assert.equal(await isWhole(), false);
+  await flows.close();
+});
+
+test('the small room of a node that has died of its full memory does not last (slow)', async () => {
+  await using cluster = await withGauge();
+  const flows = openWorkflows(cluster.node('a'));
+  const trial = defineWorkflow('trial', async (flow) => {
+    await flow.step('welcome', () => 'x'.repeat(200_000));
+    await flow.sleep('trial', '30d');
+  });
+  flows.work([trial], { ...quiet, concurrency: 1 });
+  await flows.start(trial, undefined);
+  await cluster.fill(0.82);
+  await cluster.crash('c');
+  await cluster.live(10_000);
+  for (let count = 1; count < 10; count++) await flows.start(trial, undefined);
+  const waitingCounts = [];
+  for (const ms of [5_000, 20_000]) {
+    await cluster.live(ms);
+    waitingCounts.push((await flows.counts())[0]?.waiting);
+  }
+  assert.deepEqual(waitingCounts, [3, 10]);
   await flows.close();
 });

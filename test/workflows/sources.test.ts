@@ -144,6 +144,25 @@ test('a new run that calls crypto fails before any step, even if it catches the 
   assert.equal(stepCount, 0);
 });
 
+test('a child that calls crypto gets stuck, so that its parent is not undone', async () => {
+  const shipping = (idOf: () => string) => defineWorkflow('ship', async () => idOf());
+  const order = defineWorkflow('order', async (flow) => {
+    await flow.step('pay', () => {}, { undo: () => assert.fail('undone') });
+    return await flow.child('ship', shipping(String), undefined);
+  });
+  stage.work(
+    order,
+    shipping(() => randomUUID()),
+  );
+  await stage.flows.start(order, undefined, { id: 'a' });
+  await until(stage.cluster, async () => (await stage.flows.list({ status: 'stuck' })).length > 0);
+  await deploy(
+    order,
+    shipping(() => 'shipped'),
+  );
+  assert.equal((await reached(stage, [order, 'a'], 'completed')).result, 'shipped');
+});
+
 function checkout(
   idOf: (flow: Flow) => string,
   reserve: () => unknown,

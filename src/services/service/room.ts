@@ -8,7 +8,7 @@ import type { Version } from './versions.ts';
 
 /** What such a service has under `roomKey`. The service must be keyed and in memory. */
 interface RoomKeeping {
-  readonly factsOf: (state: unknown) => RoomFacts | undefined;
+  readonly factsOf: (state: unknown, timeMs: number) => RoomFacts | undefined;
   /** The inputs for `command`, at most one for each key. */
   readonly plan: (state: unknown, room: Room, timeMs: number) => readonly { key: string }[];
   readonly command: string;
@@ -18,7 +18,7 @@ const roomKey = Symbol.for('kommander.room');
 
 /** Undefined if this version of the service needs no room told. */
 export function roomFactsOf(store: ServiceStore, version: Version): RoomFacts | undefined {
-  return keepingOf(version)?.factsOf(store.state);
+  return keepingOf(version)?.factsOf(store.state, store.header.timeMs);
 }
 
 /** Gives each key that has something to do a timer, because only commands change the state. */

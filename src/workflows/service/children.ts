@@ -27,7 +27,7 @@ import { cancel, newRun, remove, resume } from './run-commands.ts';
 import { type End, endRun, reopen, setStatus } from './runs.ts';
 import { runAt } from './shard-runs.ts';
 import { hasInput, shrunkObstacle } from './shrinking.ts';
-import { isEnd, keyOf, type Run, type RunName, type Turn } from './state.ts';
+import { isEnd, keyOf, limits, type Run, type RunName, type Turn } from './state.ts';
 
 /** Starts a child, or resumes the run that an earlier history of the parent has started. */
 export function startChild(turn: Turn, request: ChildStart): void {
@@ -43,6 +43,8 @@ export function startChild(turn: Turn, request: ChildStart): void {
     run.keyBase = keyBaseFrom(`${run.key} ${request.retryCount ?? 0}`);
   if (hasRule(turn.version, 'tracksHoldingAncestors') && request.holdingAncestors)
     run.holdingAncestors = request.holdingAncestors;
+  if (hasRule(turn.version, 'keepsWithinRoom'))
+    run.depth = Math.min((request.parentDepth ?? 0) + 1, limits.depthMax);
   if (request.hasUndo) run.isPinned = true;
   setStatus(turn, run, 'ready');
 }

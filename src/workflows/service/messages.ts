@@ -57,6 +57,8 @@ export interface ChildStart extends ChildCall {
   /** The child had begun after something that was then undone, so it must keep nothing. */
   readonly followsUndone?: boolean | undefined;
   readonly holdingAncestors?: readonly string[];
+  /** From version 7 on, if the parent is a child too. */
+  readonly parentDepth?: number;
 }
 
 /** Completed children of one workflow and shard that their parent will no longer undo. */
@@ -145,6 +147,7 @@ function sendToChild(turn: Turn, run: Run, wait: Entry, parent: Address): void {
     ...(retries.length > 0 && { retryCount: retries.length }),
     ...(retries.at(-1)?.followsUndone && { followsUndone: true }),
     ...(holdingAncestors.length > 0 && { holdingAncestors }),
+    ...(run.depth !== undefined && { parentDepth: run.depth }),
   });
 }
 

@@ -1,13 +1,15 @@
 // What the leader's step `room` does. It tells the shards how much memory their partition's runs
 // may take, has the oldest unsettled runs shrink if they exceed their part, and offers held runs to
-// the workers. The leader appends it when the room changes, and repeats it while there is work.
+// the workers. The leader appends it when the room changes, and when it has work to do.
 
-import { overtake, planOvertaking } from './held-runs.ts';
+import { heldLevelsOf, heldRunsOf, overtake, overtakingMsOf, planOvertaking } from './held-runs.ts';
 import { setUnsettledAside, shrinkOldest } from './retention.ts';
-import { listSizeOf, obstacleToBegin, roomOf } from './room.ts';
+import { listSizeOf, obstacleToBegin, periodEndMsOf, roomOf } from './room.ts';
 import { firstKeysOf, indexedRun } from './shard-runs.ts';
 import { shrunkCopyOf } from './shrinking.ts';
 import {
+  type AnyShard,
+  type Level,
   limits,
   type Overtaking,
   type Room,
@@ -23,22 +25,41 @@ export interface RoomTask {
   readonly room: Room;
   /** How many of its oldest unsettled runs shrink. */
   readonly shrinkCount: number;
-  /** The workflows whose held runs have room now. */
-  readonly admitted: readonly string[];
+  /** The levels whose held runs have room now. */
+  readonly admitted: readonly Level[];
   readonly overtaking?: Overtaking | undefined;
 }
 
 /** For the agenda. Undefined without a shard, because only a shard can store the room. */
 export function roomFactsOf(
   state: Shards,
-): { room: Room | undefined; shardShare: number; hasWork: boolean } | undefined {
+  timeMs: number,
+): { room: Room | undefined; shardShare: number; workAtMs: number } | undefined {
   if (state.size === 0) return undefined;
   const room = roomOf(state);
   const shards = [...state.values()];
   const hasWork =
-    shards.some((shard) => shard.room === undefined || shard.held?.size) ||
+    shards.some((shard) => shard.room === undefined) ||
     (listSizeOf(state, 'setAside') > 0 && excessOf(state, room) > 0);
-  return { room, shardShare: state.size / shardKeys.length, hasWork };
+  let workAtMs = hasWork ? 0 : Infinity;
+  for (const level of heldLevelsOf(shards))
+    workAtMs = Math.min(workAtMs, offerMsOf(state, level, timeMs));
+  return { room, shardShare: state.size / shardKeys.length, workAtMs };
+}
+
+/** When the step can offer held runs of a level to the workers, unless the state changes before. */
+function offerMsOf(state: Shards, level: Level, timeMs: number): number {
+  const obstacle = obstacleToBegin(state, level, timeMs);
+  if (obstacle === 'unsettled') return Infinity;
+  if (obstacle === undefined)
+    return [...state.values()].some((shard) => isUnannounced(shard, level)) ? 0 : Infinity;
+  const laterMs = periodEndMsOf(timeMs);
+  const roomMs = obstacleToBegin(state, level, laterMs) === undefined ? laterMs : Infinity;
+  return Math.min(roomMs, overtakingMsOf(state, level.workflow, timeMs));
+}
+
+function isUnannounced(shard: AnyShard, level: Level): boolean {
+  return heldRunsOf(shard, level)?.isAnnounced === false;
 }
 
 function excessOf(state: Shards, room: Room | undefined): number {
@@ -51,8 +72,8 @@ export function planRoom(state: Shards, room: Room, timeMs: number): RoomTask[] 
   // The order of the shards depends on the partition's splits and merges.
   const shards = new Map([...state].sort(([one], [other]) => (one < other ? -1 : 1)));
   const shrinkCounts = planShrinking(shards, excessOf(state, room));
-  const held = new Set([...state.values()].flatMap((shard) => [...(shard.held?.keys() ?? [])]));
-  const byObstacle = Map.groupBy(held, (name) => obstacleToBegin(state, name, timeMs));
+  const held = heldLevelsOf(shards.values());
+  const byObstacle = Map.groupBy(held, (level) => obstacleToBegin(state, level, timeMs));
   const isChanged = [...state.values()].some(
     (shard) => shard.room !== undefined && !isSameRoom(shard.room, room),
   );
@@ -61,9 +82,8 @@ export function planRoom(state: Shards, room: Room, timeMs: number): RoomTask[] 
   return [...shards].flatMap(([key, shard]) => {
     const isTold = shard.room !== undefined && !isChanged;
     // With another room, the workers find out whether a run may begin.
-    const admitted = [...(shard.held?.keys() ?? [])].filter(
-      (name) => !isTold || byObstacle.get(undefined)?.includes(name),
-    );
+    const levels = isTold ? (byObstacle.get(undefined) ?? []) : held;
+    const admitted = levels.filter((level) => isUnannounced(shard, level));
     const shrinkCount = shrinkCounts.get(key) ?? 0;
     const own = isTold && overtaking && shardOf(overtaking.key) === key && { overtaking };
     const isIdle = isTold && shrinkCount + admitted.length === 0 && !own;
@@ -100,6 +120,11 @@ export function makeRoom(turn: Turn, { room, shrinkCount, admitted, overtaking }
   if (shard.room === undefined) setUnsettledAside(turn);
   shard.room = room;
   shrinkOldest(turn, shrinkCount);
-  for (const workflow of admitted) context.emit('ready', workflow);
+  for (const level of admitted) {
+    const queue = heldRunsOf(shard, level);
+    if (queue === undefined) continue;
+    queue.isAnnounced = true;
+    context.emit('ready', level.workflow);
+  }
   if (overtaking !== undefined) overtake(turn, overtaking);
 }

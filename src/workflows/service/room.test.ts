@@ -15,14 +15,13 @@ import {
   WorkflowService,
   waitFor,
 } from '../../../test/support/workflow-service.ts';
-import type { Room } from '../../ports/service-steps.ts';
 import { type Change, sizeOf } from './entries.ts';
 import { healthOf } from './health.ts';
 import { overtakingLimits } from './held-runs.ts';
 import { planRoom, roomFactsOf } from './room-step.ts';
 import type { Started } from './run-commands.ts';
 import { shrunkObstacle } from './shrinking.ts';
-import { limits, type RunStatus, shardKeys, shardOf } from './state.ts';
+import { limits, type Room, type RunStatus, shardKeys, shardOf } from './state.ts';
 import { backlogsOf, countsOf, listOf } from './views.ts';
 import type { Taken } from './worker-commands.ts';
 
@@ -32,6 +31,10 @@ const text = 'x'.repeat(10_000);
 
 function large(name: string, more: Partial<Change> = {}): Change {
   return done(name, { value: text, size: sizeOf(name, text.length), ...more });
+}
+
+function hasWork({ state, timeMs }: WorkflowService, laterMs = 0): boolean {
+  return (roomFactsOf(state, timeMs)?.workAtMs ?? Infinity) <= timeMs + laterMs;
 }
 
 /** The leader's step. */
@@ -59,7 +62,7 @@ test('the oldest unsettled runs shrink beyond their room, and the others can be 
     names.filter((name) => flows.run(name).isShrunk),
     ['a', 'b'],
   );
-  assert.equal(roomFactsOf(flows.state)?.hasWork, false);
+  assert.equal(hasWork(flows), false);
   assert.deepEqual(flows.remaining('a'), flows.remaining('d'));
   const results = flows.inspect('a').steps.map(({ result }) => result);
   assert.deepEqual(results, [7, '(dropped to make room)', undefined]);
@@ -92,6 +95,25 @@ test('a run that was cancelled with force loses its input and signals, but not i
   const again = flows.command('start', 'a', { input: text }) as Started;
   assert.equal(again.ending?.status, 'cancelled');
   assert.equal(flows.command('start', 'a', { input: `${text}y` }), 'OTHER_INPUT');
+});
+
+test('the id of a shrunk run still knows its input after the run is dropped', (t) => {
+  lowerLimits(t, limits, { keptCountMax: 1 });
+  const flows = new WorkflowService();
+  const [first = '', second = ''] = neighbours(2);
+  flows.command('start', first, { input: text });
+  flows.save(first, 'waiting', [done('book', undoable)]);
+  flows.command('cancel', first, { force: true });
+  tell(flows, tight);
+  tell(flows, tight);
+  const change = done('undo:book');
+  flows.send('late', { run: `${first}/1`, uid: flows.run(first).uid, repeat: 0, change });
+  assert.deepEqual(flows.remaining(first), []);
+  flows.command('start', second);
+  flows.command('cancel', second);
+  assert.equal(flows.command('start', first, { input: `${text}y` }), 'OTHER_INPUT');
+  assert.equal(typeof flows.command('start', first, { input: text }), 'object');
+  assert.equal(listOf(flows.state, {}).length, 1);
 });
 
 test('a late result does not reopen a shrunk run, but remains of it', () => {
@@ -142,7 +164,7 @@ test('the unsettled runs of version 6 shrink after the switch, a batch at a time
   for (const name of names) failToUndo(flows, name);
   flows.switchTo(7);
   const counts = [1, 2].map(() => {
-    assert.equal(roomFactsOf(flows.state)?.hasWork, true);
+    assert.equal(hasWork(flows), true);
     tell(flows, tight);
     return names.filter((name) => flows.run(name).isShrunk).length;
   });
@@ -238,7 +260,35 @@ test('children have room of their own beside the parents that fill it', () => {
   const children = ['0', '1', '2'].map((key) => child(`a${key}`, { target: 'a', key }));
   flows.save('parent', 'waiting', [large('p'), large('q'), large('r'), ...children]);
   tell(flows);
-  assert.equal(takeAll(flows).length, 2);
+  assert.equal(takeAll(flows).length, 1);
+});
+
+test('so do the children of each depth, even in the workflow of their parents', (t) => {
+  lowerLimits(t, limits, { depthMax: 3 });
+  const flows = withBacklog(1);
+  const counts = [1, 2, 3, 4, 5].map((depth) => {
+    const next = child('next', { target: 'a', key: `depth ${depth}` });
+    const [shard = ''] = backlogsOf(flows.state).find(([, ready]) => ready.length > 0) ?? [];
+    const { claims } = flows.send('take', { shard, workflows: ['a'], count: 1, leaseMs }) as Taken;
+    const changes = [done('s', { size: room.runBytes }), next];
+    for (const { run, token } of claims)
+      flows.send('save', { run, token, status: 'waiting', changes });
+    return claims.length;
+  });
+  assert.deepEqual(counts, [1, 1, 1, 1, 0]);
+});
+
+test('the leader appends a step for held runs only when it can offer one', () => {
+  const flows = withBacklog(20);
+  const begun = takeAll(flows);
+  const { pauseMsMin } = overtakingLimits;
+  assert.deepEqual([hasWork(flows, pauseMsMin - 1), hasWork(flows, pauseMsMin)], [false, true]);
+  for (const key of begun) cancel(flows, key);
+  assert.equal(hasWork(flows), true);
+  tell(flows);
+  assert.equal(hasWork(flows, 10 * pauseMsMin), false, 'it announces them once');
+  takeAll(flows, 'completed', [large('fetch')]);
+  assert.deepEqual([hasWork(flows), hasWork(flows, limits.keptMsMin)], [false, true]);
 });
 
 test('if no run ends, the newest begins without room, and further ones ever more rarely', (t) => {

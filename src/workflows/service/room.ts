@@ -6,6 +6,7 @@
 import { hasRule } from './earlier/rules.ts';
 import {
   isEnd,
+  type Level,
   limits,
   lineOf,
   type Room,
@@ -23,10 +24,11 @@ const roomLimits = {
   countedSizeMin: 1_024,
   /** The bytes of a run that has just ended count in part, because they can soon be dropped. */
   endedWeight: 2 / 3,
-  /** A workflow whose runs take less of the room is not what fills it, and so never waits. */
+  /**
+   * A level whose runs take less of the room is not what fills it, and so never waits. Above all,
+   * parents may fill the room, and end only after their children.
+   */
   ownShareMin: 1 / 12,
-  /** Likewise for children. Their parents may fill the room, and end only after them. */
-  childShareMin: 1 / 2,
   /** With this share in shrunk runs, the workflows that have unsettled runs begin no further. */
   shrunkShareMax: 2 / 3,
 } as const;
@@ -49,7 +51,7 @@ export function listSizeOf(state: Shards, list: 'setAside' | 'shrunk'): number {
 }
 
 /**
- * Brings the usage of a run's workflow up to date. The input does not count, because it was there
+ * Brings the usage of a run's level up to date. The input does not count, because it was there
  * before the run began.
  *
  * @param isReleased a worker has just given the run back
@@ -59,13 +61,18 @@ export function countGrowth(turn: Turn, run: Run, isReleased = false): void {
   const grownSize = run.size - run.inputSize - (run.continuation?.inputSize ?? 0);
   const size = grownSize < roomLimits.countedSizeMin ? 0 : grownSize;
   const line = lineOf(turn.shard, run);
-  if (size === 0 && line.usage === undefined) return;
-  line.usage ??= { openSize: 0, lastSize: 0, endedSize: 0, period: 0 };
-  const { usage } = line;
+  const { depth = 0 } = run;
+  let usage = line.usages?.get(depth);
+  if (usage === undefined) {
+    if (size === 0) return;
+    usage = { openSize: 0, lastSize: 0, endedSize: 0, period: 0 };
+    line.usages ??= new Map();
+    line.usages.set(depth, usage);
+  }
   const openSize = isEnd(run.status) ? 0 : size;
   usage.openSize += openSize - (run.counted ?? 0);
   if (openSize > 0 || run.counted !== undefined) run.counted = openSize || undefined;
-  if (isReleased) [usage.lastSize, usage.isChild] = [size, run.parent !== undefined];
+  if (isReleased) usage.lastSize = size;
   if (!isEnd(run.status) || size === 0) return;
   const { timeMs } = turn.context;
   usage.endedSize = endedSizeOf(usage, timeMs) + size;
@@ -77,29 +84,49 @@ function periodOf(timeMs: number): number {
   return Math.floor(timeMs / limits.keptMsMin);
 }
 
-/** No counted run of the line has ended since this time. */
-export function lastEndMsOf(usage: Usage | undefined): number {
-  return usage === undefined ? 0 : (usage.period + 1) * limits.keptMsMin;
+/** When the runs that have ended by `timeMs` count no longer. */
+export function periodEndMsOf(timeMs: number): number {
+  return (periodOf(timeMs) + 1) * limits.keptMsMin;
+}
+
+/** No counted run of the workflow has ended since this time. */
+export function lastEndMsOf(state: Shards, workflow: string): number {
+  let lastPeriod = 0;
+  for (const { lines } of state.values())
+    for (const { period } of lines.get(workflow)?.usages?.values() ?? [])
+      lastPeriod = Math.max(lastPeriod, period);
+  return (lastPeriod + 1) * limits.keptMsMin;
 }
 
 function endedSizeOf({ endedSize, period }: Usage, timeMs: number): number {
   return period === periodOf(timeMs) ? endedSize : 0;
 }
 
-/** The bytes that the runs of a workflow take, and that those with a worker are about to take. */
-function usedSizeOf(state: Shards, workflow: string, timeMs: number): number {
+/** The bytes that the runs of a level take, and that those with a worker are about to take. */
+function usedSizeOf(state: Shards, { workflow, depth }: Level, timeMs: number): number {
   let [size, runningCount, lastSizes, lastCount] = [0, 0, 0, 0];
   for (const { lines, failed, finished, setAside } of state.values()) {
     const line = lines.get(workflow);
     runningCount += line?.counts.running ?? 0;
-    if (line?.usage === undefined) continue;
+    const usage = line?.usages?.get(depth);
+    if (usage === undefined) continue;
     const keptSize = failed.size + finished.size + (setAside?.size ?? 0);
-    const endedSize = Math.min(endedSizeOf(line.usage, timeMs), keptSize);
-    size += line.usage.openSize + Math.floor(roomLimits.endedWeight * endedSize);
-    lastSizes += line.usage.lastSize;
+    const endedSize = Math.min(endedSizeOf(usage, timeMs), keptSize);
+    size += usage.openSize + Math.floor(roomLimits.endedWeight * endedSize);
+    lastSizes += usage.lastSize;
     lastCount += 1;
   }
   return size + runningCount * Math.floor(lastSizes / Math.max(1, lastCount));
+}
+
+/** The levels that have a usage in some shard. */
+function usedLevelsOf(state: Shards): Iterable<Level> {
+  const levels = new Map<string, Level>();
+  for (const { lines } of state.values())
+    for (const [workflow, { usages }] of lines)
+      for (const depth of usages?.keys() ?? [])
+        levels.set(`${depth} ${workflow}`, { workflow, depth });
+  return levels.values();
 }
 
 function hasUnsettled(state: Shards, workflow: string): boolean {
@@ -114,24 +141,19 @@ export function refusesRuns(state: Shards, workflow: string): boolean {
   return size >= (roomOf(state)?.unsettledBytes ?? Infinity) && hasUnsettled(state, workflow);
 }
 
-/** Which runs take the room that a run of this workflow needs to begin; undefined if it may. */
+/** Which runs take the room that a run of this level needs to begin; undefined if it may. */
 export function obstacleToBegin(
   state: Shards,
-  workflow: string,
+  level: Level,
   timeMs: number,
 ): 'begun' | 'unsettled' | undefined {
-  const ownSize = usedSizeOf(state, workflow, timeMs);
+  const ownSize = usedSizeOf(state, level, timeMs);
   let size = listSizeOf(state, 'shrunk');
   if (ownSize + size === 0) return undefined;
   const runBytes = roomOf(state)?.runBytes ?? roomLimits.firstRunBytes;
-  if (size >= roomLimits.shrunkShareMax * runBytes && refusesRuns(state, workflow))
+  if (size >= roomLimits.shrunkShareMax * runBytes && refusesRuns(state, level.workflow))
     return 'unsettled';
   if (ownSize < roomLimits.ownShareMin * runBytes) return undefined;
-  const hasChildren = [...state.values()].some(({ lines }) => lines.get(workflow)?.usage?.isChild);
-  if (hasChildren && ownSize < roomLimits.childShareMin * runBytes) return undefined;
-  const workflows = new Set<string>();
-  for (const { lines } of state.values())
-    for (const [name, { usage }] of lines) if (usage !== undefined) workflows.add(name);
-  for (const name of workflows) size += usedSizeOf(state, name, timeMs);
+  for (const each of usedLevelsOf(state)) size += usedSizeOf(state, each, timeMs);
   return size >= runBytes ? 'begun' : undefined;
 }

@@ -49,6 +49,8 @@ export const limits = {
   /** In version 6, likewise for the runs beyond those limits that need an administrator. */
   unsettledCountMax: 2_048,
   unsettledSizeMax: 16 * 1_048_576,
+  /** Children with more ancestors than this share their room with these. */
+  depthMax: 16,
   /** How many unsettled runs of a shard shrink at one step of the leader. */
   shrunkCountMax: 256,
   /** A full memory drops no run this soon after its end, so that its caller gets the result. */
@@ -122,6 +124,8 @@ export interface Run {
   history: Entry[];
   /** Bytes of the input, the history, the signals, the progress and the result. */
   size: number;
+  /** From version 7 on, for a child: how many ancestors it has, up to `limits.depthMax`. */
+  depth?: number;
   /** Its part of `Usage.openSize`. */
   counted?: number | undefined;
   /**
@@ -274,18 +278,22 @@ export interface Line {
   doubted?: Map<string, Set<string>>;
   /** The runs that were under way at a restore, until an administrator has settled them. */
   restored?: Set<string>;
-  /** From version 7 on. Absent until a run has grown enough to count. */
-  usage?: Usage;
+  /** From version 7 on, by depth. Absent until a run has grown enough to count. */
+  usages?: Map<number, Usage>;
 }
 
-/** The bytes by which the runs of a line have grown since their starts. See `room.ts`. */
+/** The runs of a workflow that have equally many ancestors, so that none is another's parent. */
+export interface Level {
+  readonly workflow: string;
+  readonly depth: number;
+}
+
+/** The bytes by which the runs of one level in a shard have grown since their starts. See `room.ts`. */
 export interface Usage {
   /** Invariant: the sum of `counted` of its runs, which only those have that have not ended. */
   openSize: number;
   /** Of the run that a worker has last given back. */
   lastSize: number;
-  /** That run was a child. */
-  isChild?: boolean;
   /** Of the runs that have ended within `period`, the last in which a counted one has. */
   endedSize: number;
   period: number;
@@ -297,6 +305,14 @@ export interface Room {
   readonly runBytes: number;
   /** For the ended runs that need an administrator. */
   readonly unsettledBytes: number;
+}
+
+/** The ready runs of one level in a shard that wait for room. */
+export interface HeldRuns {
+  /** Oldest first. Invariant: not empty. */
+  readonly keys: Set<string>;
+  /** The workers were told that there is room, and none has found it taken since. */
+  isAnnounced: boolean;
 }
 
 /** A held run that has begun although there was no room. */
@@ -341,8 +357,8 @@ export interface Shard {
   shrunk?: RetainedRuns;
   /** What the leader has last told. It is the room of the whole partition. */
   room?: Room;
-  /** By workflow: the ready runs that wait for room, oldest first. Invariant: no set is empty. */
-  held?: Map<string, Set<string>>;
+  /** By workflow and depth. Invariant: no workflow is without a queue. */
+  held?: Map<string, Map<number, HeldRuns>>;
   overtaking?: Overtaking;
   /** In version 6: how many runs `setAside` has had no room for, and the last of them. */
   lostUnsettled?: { readonly count: number; readonly workflow: string; readonly atMs: number };

@@ -75,9 +75,13 @@ export function lacksBeginning(script: Script, first: HistoryEntry | undefined):
   return (first?.atMs ?? Infinity) <= timeInId(script.stamp);
 }
 
-/** Whether a run may have done something, other than waiting for its turn under `concurrency`. */
+/**
+ * Whether a run may have done something, other than waiting for its turn under `concurrency`. A
+ * derived key base shows that its parent has, or its history before `continueAsNew`.
+ */
 export function isUnderWay(script: Script, entries: readonly HistoryEntry[]): boolean {
   const isWork = (entry: HistoryEntry): boolean =>
     isNote(entry) ? entry.kind !== 'reached' : entry.name !== '' && entry.kind !== 'place';
+  if (!isId(script.uid)) return true;
   return ('wasLost' in script && script.wasLost === true) || entries.some(isWork);
 }

@@ -3,11 +3,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { MemoryStatus } from '../../shared/index.ts';
-import { roomFor } from './workflow-room.ts';
+import { roomFor, unsettledShareOf } from './workflow-room.ts';
 
 function roomOf(more: Partial<MemoryStatus>, otherBytes = 0): number[] {
   const status = { spareHeapBytes: 0, stateBytes: 0, fullness: 0, isRefusing: false, ...more };
-  const { runBytes, unsettledBytes } = roomFor(status as MemoryStatus, otherBytes);
+  const share = unsettledShareOf(status as MemoryStatus, otherBytes);
+  const { runBytes, unsettledBytes } = roomFor(status as MemoryStatus, share);
   return [runBytes, unsettledBytes];
 }
 

@@ -11,7 +11,9 @@ import { holdsState, stateBytesOf } from './state-sizes.ts';
 import { isShortOfMemory } from './tolerance.ts';
 
 /** Shares of what the states may take. The rest is for signals, inputs and other services. */
-const shares = { runs: 3 / 4, unsettled: 1 / 4, unsettledMin: 1 / 32 } as const;
+const shares = { runs: 3 / 4, unsettled: 1 / 4 } as const;
+/** The share of their usual room that unsettled runs keep on a full node. */
+const unsettledShareMin = 1 / 8;
 /** States may take about this share of a heap, which also needs room to capture and copy them. */
 const heapShare = 1 / 2;
 /** On a full heap, runs that begin must end within the reserve, which is about a twentieth. */
@@ -36,31 +38,49 @@ export const roomTopic: Topic<void, Room, Replicas> = {
 };
 
 /** The room that this node offers now. */
-export function ownRoomOf(replicas: Replicas): Room {
+export function ownRoomOf({ memoryWatch, serviceSteps }: Replicas): Room {
+  return roomFor(memoryWatch.status, Math.max(...serviceSteps.unsettledShares));
+}
+
+/** The share of their usual room that unsettled runs can have now. */
+export function ownUnsettledShareOf(replicas: Replicas): number {
   const { status } = replicas.memoryWatch;
   let otherBytes = 0;
   if (status.quotaBytes !== undefined)
     for (const partition of replicas.partitions.values())
       if (holdsState(partition) && !partition.versionState?.facts.isWorkflows)
         otherBytes += stateBytesOf(replicas, partition) ?? 0;
-  return roomFor(status, otherBytes);
+  return unsettledShareOf(status, otherBytes);
 }
 
 /** @param otherBytes the part of the quota that other services take */
-export function roomFor(status: MemoryStatus, otherBytes: number): Room {
-  const { process, quotaBytes = Infinity, isRefusing } = status;
-  const limitBytes = process
-    ? Math.min(process.heapLimitBytes, process.residentLimitBytes)
-    : usualLimitBytes;
-  const stateBytes = Math.min(quotaBytes, heapShare * limitBytes);
-  const { heap = 0, resident = 0 } = fullnessOf(status);
-  const isTight = Math.max(heap, resident) >= tightFullness;
-  const unsettledBytes = Math.min(shares.unsettled * stateBytes, (quotaBytes - otherBytes) / 2);
-  const shareMax = isShortOfMemory(status) ? fullHeapShare : isTight ? tightHeapShare : 1;
+export function unsettledShareOf(status: MemoryStatus, otherBytes: number): number {
+  const { quotaBytes = Infinity, isRefusing } = status;
+  if (isRefusing || isTight(status)) return unsettledShareMin;
+  const share = (quotaBytes - otherBytes) / 2 / (shares.unsettled * stateBytesIn(status));
+  return Math.min(1, Math.max(unsettledShareMin, share));
+}
+
+/** @param unsettledShare the share of their usual room that unsettled runs get */
+export function roomFor(status: MemoryStatus, unsettledShare: number): Room {
+  const stateBytes = stateBytesIn(status);
+  const shareMax = isShortOfMemory(status) ? fullHeapShare : isTight(status) ? tightHeapShare : 1;
   return {
-    runBytes: Math.ceil(Math.min(shares.runs * stateBytes, shareMax * limitBytes)),
-    unsettledBytes: Math.ceil(
-      Math.max(shares.unsettledMin * stateBytes, isTight || isRefusing ? 0 : unsettledBytes),
-    ),
+    runBytes: Math.ceil(Math.min(shares.runs * stateBytes, shareMax * limitBytesIn(status))),
+    unsettledBytes: Math.ceil(unsettledShare * shares.unsettled * stateBytes),
   };
+}
+
+function limitBytesIn({ process }: MemoryStatus): number {
+  return process ? Math.min(process.heapLimitBytes, process.residentLimitBytes) : usualLimitBytes;
+}
+
+/** What all states together may take. */
+function stateBytesIn(status: MemoryStatus): number {
+  return Math.min(status.quotaBytes ?? Infinity, heapShare * limitBytesIn(status));
+}
+
+function isTight(status: MemoryStatus): boolean {
+  const { heap = 0, resident = 0 } = fullnessOf(status);
+  return Math.max(heap, resident) >= tightFullness;
 }

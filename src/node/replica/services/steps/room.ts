@@ -3,15 +3,21 @@
 
 import type { Agenda, Room } from '../../../../ports/service-steps.ts';
 import type { NodeId } from '../../../../ports/transport.ts';
+import { timestampWallMs } from '../../../../time/timestamp.ts';
 import { callInBackground, nodesOf, takesCalls } from '../../../peers/index.ts';
 import { limitsIn } from '../../../shared/index.ts';
-import { ownRoomOf, roomTopic } from '../../memory/workflow-room.ts';
+import { ownRoomOf, ownUnsettledShareOf, roomTopic } from '../../memory/workflow-room.ts';
 import type { Replicas } from '../../state/context.ts';
 import type { Partition } from '../../state/partition.ts';
+import type { PeerRoom } from '../../state/services/steps.ts';
 import { mayAppendSteps, noteStepFailed, submitStep } from './steps.ts';
 
 /** A room that differs by less than this share is not worth a step. */
 const changeShareMin = 1 / 8;
+/** A run that has shrunk cannot be retried any more, so a shorter lack of memory shrinks none. */
+const shortageMsMin = 30_000;
+/** A peer may have died of its full memory, so its room counts only this long without an answer. */
+const silenceMsMax = 30_000;
 
 /** A partition that has its first run is told at once, because a worker may fill it in a moment. */
 export function noteRoomFacts({ serviceSteps }: Replicas, { _room }: Agenda): void {
@@ -34,13 +40,14 @@ export function tickRoom(replicas: Replicas): void {
   );
   for (const nodeId of serviceSteps.peerRooms.keys())
     if (!peers.table.has(nodeId)) serviceSteps.peerRooms.delete(nodeId);
-  let ownRoom: Room | undefined;
+  if (partitions.length === 0) return;
+  noteUnsettledShare(replicas);
+  const ownRoom = ownRoomOf(replicas);
   for (const partition of partitions) {
     const facts = partition.versionState?.facts._room;
     if (facts === undefined || !mayAppendSteps(replicas, partition)) continue;
-    ownRoom ??= ownRoomOf(replicas);
     const offers = nodesOf(peers, [...partition.raft.progress.keys()]).map((nodeId) =>
-      nodeId === settings.nodeId ? ownRoom : roomOfPeer(replicas, nodeId),
+      nodeId === settings.nodeId ? ownRoom : roomOfPeer(replicas, nodeId, ownRoom),
     );
     // Shards fall unevenly to partitions, but a partition knows only those that have had a run.
     const share = Math.max(facts.shardShare, 1 / partitions.length);
@@ -56,27 +63,46 @@ export function tickRoom(replicas: Replicas): void {
     const [runBytes, unsettledBytes] = [partOf('runBytes'), partOf('unsettledBytes')];
     const isSame =
       runBytes === facts.room?.runBytes && unsettledBytes === facts.room.unsettledBytes;
-    if (facts.hasWork || !isSame) void tell(replicas, partition, { runBytes, unsettledBytes });
+    const hasWork = facts.workAtMs <= timestampWallMs(replicas.time.hybridClock.now());
+    if (hasWork || !isSame) void tell(replicas, partition, { runBytes, unsettledBytes });
   }
 }
 
-/** The peer's last answer. It is asked again once per election timeout. */
-function roomOfPeer(replicas: Replicas, nodeId: NodeId): Room | undefined {
+function noteUnsettledShare(replicas: Replicas): void {
+  const { serviceSteps, node, settings } = replicas;
+  const share = ownUnsettledShareOf(replicas);
+  const [earlier, present] = serviceSteps.unsettledShares;
+  if (node.tickCount < serviceSteps.sharesUntilTick)
+    serviceSteps.unsettledShares = [earlier, Math.max(present, share)];
+  else {
+    serviceSteps.unsettledShares = [present, share];
+    serviceSteps.sharesUntilTick = node.tickCount + shortageMsMin / settings.tickMs;
+  }
+}
+
+/** The peer's last answer, or `ownRoom` after a long silence. It is asked once in each round. */
+function roomOfPeer(replicas: Replicas, nodeId: NodeId, ownRoom: Room): Room | undefined {
   const { serviceSteps, node, settings, peers } = replicas;
-  const known = serviceSteps.peerRooms.get(nodeId) ?? { room: undefined, askAtTick: 0 };
+  const known = serviceSteps.peerRooms.get(nodeId) ?? { askAtTick: 0 };
   serviceSteps.peerRooms.set(nodeId, known);
-  if (node.tickCount < known.askAtTick || !takesCalls(peers, nodeId)) return known.room;
-  known.askAtTick = node.tickCount + settings.electionTicks;
-  const limits = limitsIn(replicas, settings.electionMs);
-  void callInBackground(peers, nodeId, { topic: roomTopic, request: undefined, limits }).then(
-    (room) => {
-      // A smaller room must not wait for the next round.
-      if (room !== undefined && room.runBytes < (known.room?.runBytes ?? Infinity))
-        serviceSteps.roomAtTick = 0;
-      known.room = room ?? known.room;
-    },
-  );
-  return known.room;
+  if (node.tickCount >= known.askAtTick) {
+    known.askAtTick = node.tickCount + settings.electionTicks;
+    known.silentSinceTick ??= node.tickCount;
+    if (takesCalls(peers, nodeId)) void askForRoom(replicas, nodeId, known);
+  }
+  const silentTicks = node.tickCount - (known.silentSinceTick ?? Infinity);
+  return silentTicks * settings.tickMs >= silenceMsMax ? ownRoom : known.room;
+}
+
+async function askForRoom(replicas: Replicas, nodeId: NodeId, known: PeerRoom): Promise<void> {
+  const limits = limitsIn(replicas, replicas.settings.electionMs);
+  const call = { topic: roomTopic, request: undefined, limits };
+  const room = await callInBackground(replicas.peers, nodeId, call);
+  if (room === undefined) return;
+  // A smaller room must not wait for the next round.
+  if (room.runBytes < (known.room?.runBytes ?? Infinity)) replicas.serviceSteps.roomAtTick = 0;
+  known.room = room;
+  known.silentSinceTick = undefined;
 }
 
 /** Never rejects: the next round tries again. */

@@ -9,6 +9,14 @@ import type { NodeId } from '../../../../ports/transport.ts';
 import type { PartitionId } from '../../../../ports/wal.ts';
 import type { LogIndex, ReplicaId, Term } from '../../../../raft/types.ts';
 
+/** The room for workflows that a peer has last offered. */
+export interface PeerRoom {
+  room?: Room;
+  askAtTick: number;
+  /** Since when its answer has been awaited. */
+  silentSinceTick?: number | undefined;
+}
+
 export interface ServiceSteps<Partition> {
   /** Led partitions whose state may have changed since their machine was last asked. */
   readonly changedPartitions: Set<Partition>;
@@ -27,8 +35,11 @@ export interface ServiceSteps<Partition> {
   roomAtTick: number;
   /** How many nodes were short of memory at the last tick. */
   shortageCount: number;
-  /** The room for workflows that each peer has last offered, and when it is asked again. */
-  readonly peerRooms: Map<NodeId, { room: Room | undefined; askAtTick: number }>;
+  /** The largest share of their usual room that unsettled runs could have, in two periods. */
+  unsettledShares: readonly [earlier: number, present: number];
+  /** When the present one of those periods ends. */
+  sharesUntilTick: number;
+  readonly peerRooms: Map<NodeId, PeerRoom>;
   /** The partitions whose step `room` is not applied yet. */
   readonly tellingRoom: Set<Partition>;
   /** The machines whose partitions are being switched, which happens one after the other. */
@@ -112,6 +123,8 @@ export function newServiceSteps<Partition>(): ServiceSteps<Partition> {
     shedAtTick: 0,
     roomAtTick: 0,
     shortageCount: 0,
+    unsettledShares: [1, 1],
+    sharesUntilTick: 0,
     peerRooms: new Map(),
     tellingRoom: new Set(),
     switchingMachines: new Set(),
