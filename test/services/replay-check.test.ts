@@ -18,6 +18,7 @@ import { OutcomeFiles } from '../../src/node/shared/outcome-files.ts';
 import { CommitPace } from '../../src/sqlite/commit-pace.ts';
 import { type Database, sqlite } from '../../src/sqlite/index.ts';
 import { electionMs, nodeCluster } from '../support/node-cluster.ts';
+import { named, skip } from '../support/skipping.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
 import { until } from '../support/until.ts';
 
@@ -126,14 +127,18 @@ test('accepted outcomes replace the former ones, and later commands stay protect
 
 test('a refused start notes no outcome of its own', async (t) => {
   withoutIdleSnapshots(t);
-  const { deposit, restart } = await started(t);
+  const { cluster, wallet, deposit, restart } = await started(t);
   const limit = t.mock.property(replayCheckLimits, 'pendingCountMax', 0);
-  await deposit(...Array<number>(300).fill(1_000));
+  const padding = 'x'.repeat(100_000);
+  // So many bytes are replayed in several batches.
+  for (let count = 0; count < 30; count++) {
+    await deposit(1_000);
+    await cluster.driveFailure(wallet().refuse(padding as never));
+  }
   limit.mock.restore();
   await deposit(1_000);
-  await restart(former, { checkpointEntries: 0 });
   await refusalOf(restart(edited));
-  assert.equal(await restart(former), 301_000);
+  assert.equal(await restart(former), 31_000);
 });
 
 test('in a cluster, a replica stops at a changed command, also after its start', async (t) => {
@@ -146,6 +151,50 @@ test('in a cluster, a replica stops at a changed command, also after its start',
   const stops = cluster.seat('a').observed.filter(({ name }) => name === 'replica-stopped');
   assert.match(String(stops[0]?.fields.error), /the command "deposit" .* another outcome/);
   assert.equal(await restart(former), 1_000);
+});
+
+test('a replica that is in doubt is corrected by a replay (slow)', async (t) => {
+  withoutIdleSnapshots(t);
+  const { cluster, restart } = await started(t, 3, { rebuildReplicas: false });
+  const [right, wrong] = [0, 50].map((fee) =>
+    defineMachine({
+      initial: () => ({ cents: 0 }),
+      commands: { deposit: (state, cents: number) => (state.cents += cents - fee) },
+      queries: { balance: (state) => state.cents },
+    }),
+  ) as unknown as [typeof former, typeof former];
+  for (const nodeId of 'bc') await cluster.restart(nodeId, { stateMachine: right });
+  await restart(wrong);
+  await cluster.makeLeader('b');
+  await cluster.drive(cluster.node('b').service(right).deposit(1_000));
+  await cluster.run(10 * electionMs);
+  assert.equal(await restart(right), 1_000);
+});
+
+test('the commands after a skipped entry may have other outcomes', async (t) => {
+  withoutIdleSnapshots(t);
+  const { cluster, deposit, restart } = await started(t);
+  await deposit(1_000, 1);
+  const overflow = (): number => overflow() + 1;
+  const broken = walletWith({ valueOf: overflow } as never);
+  await restart(broken).catch(() => {});
+  await skip(cluster, 'a', await named(cluster, 'a'));
+  assert.equal(await restart(broken), 1);
+});
+
+test('with peers, the files commit no entry', async (t) => {
+  const { cluster, wallet, folder, deposit, restart } = await started(t, 3);
+  await cluster.makeLeader('a');
+  await deposit(1);
+  for (const nodeId of 'bc') await cluster.crash(nodeId);
+  wallet()
+    .deposit(2)
+    .catch(() => {});
+  await cluster.run(electionMs);
+  writeFileSync(join(folder, '1-0'), Buffer.alloc(8_000));
+  await restart(former).catch(() => {});
+  const { commitIndex = 0, lastIndex = 0 } = cluster.node('a').status().partitions[1] ?? {};
+  assert.ok(commitIndex < lastIndex);
 });
 
 test('the files of another log, or with other bytes, refuse no start', async (t) => {
@@ -171,6 +220,32 @@ test('outcomes that have used up their time are written at a later tick', async 
   await cluster.run(600);
   assert.equal(replayCheck.pendingCount, 0);
   await refusalOf(restart(edited));
+});
+
+test('outcomes wait while the disk stalls, up to a limit', async (t) => {
+  t.mock.property(replayCheckLimits, 'pendingCountMax', 2);
+  const { cluster, deposit } = await started(t);
+  const { replayCheck } = cluster.seat('a').layers?.replicas ?? assert.fail();
+  const stall = t.mock.property(replayCheckLimits, 'diskMsMax', -1);
+  await deposit(1, 2, 3);
+  assert.equal(replayCheck.pendingCount, 2);
+  stall.mock.restore();
+  await cluster.run(100);
+  assert.equal(replayCheck.pendingCount, 0);
+});
+
+test('a node without writes spends more time on the outcomes that wait', async (t) => {
+  const { cluster, deposit } = await started(t);
+  const { clock, layers } = cluster.seat('a');
+  const { replayCheck } = layers?.replicas ?? assert.fail();
+  const monotonicMs = clock?.monotonicMs.bind(clock) ?? assert.fail();
+  let spentMs = 0;
+  t.mock.method(clock ?? assert.fail(), 'monotonicMs', () => monotonicMs() + spentMs);
+  t.mock.method(OutcomeFiles.prototype, 'write', () => (spentMs += 1));
+  await deposit(1);
+  for (let id = 2; id < 200; id++) replayCheck.pending.set(id, []);
+  await cluster.run(3_000);
+  assert.equal(replayCheck.pending.size, 0);
 });
 
 test('the files are read across their borders, and removed through an index', async (t) => {
@@ -215,7 +290,53 @@ test('a small state is stored soon after its last write, and keeps its log', asy
   );
 });
 
-test('so is a state that was replayed', async (t) => {
+test('a full disk still shortens the log below such a state', async (t) => {
+  const { cluster, wallet, deposit } = await started(t, 1, { trailingEntries: 0 });
+  await cluster.drive(cluster.node('a').checkpoint(1));
+  await cluster.driveFailure(wallet().refuse('x'.repeat(100_000) as never));
+  await cluster.run(20 * electionMs);
+  const { raft, storage } = cluster.seat('a').layers?.replicas.partitions.get(1) ?? assert.fail();
+  const { baseIndex } = storage;
+  assert.ok(baseIndex === raft.log.lastIndex && raft.log.compactedIndex < baseIndex);
+  cluster.seat('a').disk.fill({ untilCompaction: true });
+  await deposit(1);
+  assert.equal(raft.log.compactedIndex, baseIndex);
+});
+
+test('a state that cannot be stored then stops no replica', async (t) => {
+  const { cluster, deposit, restart } = await started(t);
+  const untidy = defineMachine({
+    initial: (): { cents: number; link?: unknown } => ({ cents: 0 }),
+    commands: {
+      deposit(state): void {
+        state.link = state.link ? undefined : new URL('a:b');
+      },
+    },
+    queries: { balance: (state) => state.cents },
+  });
+  await deposit(1);
+  await cluster.close('a');
+  await restart(untidy as never);
+  await deposit(1);
+  await cluster.run(1_000);
+  await deposit(1);
+  const names = cluster.seat('a').observed.map(({ name }) => name);
+  assert.deepEqual(
+    names.filter((name) => /stopped|not-stored/.test(name)),
+    ['snapshot-not-stored'],
+  );
+});
+
+test('a state that another runtime has replayed is not stored', async (t) => {
+  const { cluster, deposit, restart } = await started(t);
+  await deposit(1_000);
+  t.mock.property(process.versions, 'node', '99.0.0');
+  await restart(former);
+  await cluster.run(idleLimits.quietMs + 200);
+  await refusalOf(restart(edited));
+});
+
+test('a state that was replayed is stored too', async (t) => {
   const { cluster, deposit, restart } = await started(t);
   await deposit(1_000);
   await restart(former);
@@ -292,7 +413,7 @@ for (const [store, serviceWith] of Object.entries({ memory: walletWith, SQLite: 
     });
 
 test('a development node stores its state although its timers never pause (slow)', async (t) => {
-  t.mock.property(idleLimits, 'quietMs', Infinity);
+  t.mock.property(idleLimits, 'developmentQuietMs', Infinity);
   t.mock.property(idleLimits, 'busyMs', 50);
   const data = temporaryDirectory(t);
   await using node = await openNode({ data, machines: { wallet: former }, logger() {} });

@@ -116,6 +116,17 @@ test('the id of a shrunk run still knows its input after the run is dropped', (t
   assert.equal(listOf(flows.state, {}).length, 1);
 });
 
+test('a wait that is still open keeps its value, and stays an entry of the history', () => {
+  const flows = new WorkflowService();
+  flows.isDelayed = true;
+  const open = child('kid', { value: text, size: sizeOf('kid', text.length) });
+  flows.save('a', 'waiting', [done('book', undoable), large('fetch'), open]);
+  flows.command('cancel', 'a', { force: true });
+  tell(flows, tight);
+  const { isShrunk, waits: [wait] = [], history } = flows.run('a');
+  assert.deepEqual([isShrunk, history.find(({ name }) => name === 'kid') === wait], [true, true]);
+});
+
 test('a late result does not reopen a shrunk run, but remains of it', () => {
   const flows = new WorkflowService();
   failToUndo(flows, 'a');

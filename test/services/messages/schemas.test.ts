@@ -105,6 +105,7 @@ const Cents = z.number().transform(toCents);
 const many = (value: unknown) =>
   Object.fromEntries(Array.from({ length: 80 }, (_, at) => [`field${at}`, value]));
 
+const Day = z.string().transform((text) => new Date(text));
 /** The schema of a receiver, what it is sent, and what it gets; nothing if the message fails. */
 const cases: Record<string, readonly [Schema, unknown, unknown?]> = {
   'a computed amount': [Transfer, { to: 'bob', amount: 290 }],
@@ -119,9 +120,20 @@ const cases: Record<string, readonly [Schema, unknown, unknown?]> = {
     [3, ' a'],
   ],
   'an amount beside a change of type': [
-    z.object({ amount: Cents, on: z.string().transform((text) => new Date(text)) }),
+    z.object({ amount: Cents, on: Day }),
     { amount: 3, on: '2020' },
   ],
+  'an amount that also changes its type': [z.coerce.number().transform((it) => 100 * it), '290'],
+  'an amount in a Map of dates': [
+    z.map(z.string(), z.object({ amount: Cents, on: Day })),
+    new Map([['bob', { amount: 3, on: '2020' }]]),
+  ],
+  'changes of type in a Map and a Set': [
+    z.map(z.string(), z.set(Day)),
+    new Map([['bob', new Set(['2020'])]]),
+    new Map([['bob', new Set([new Date('2020')])]]),
+  ],
+  'a change of type that can be repeated': [z.coerce.number(), '290', 290],
   'a trimmed text': [Plain, { to: ' bob', amount: 3 }, { to: 'bob', amount: 3 }],
   'a default': [z.object({ amount: z.number().default(3) }), {}, { amount: 3 }],
   'a value that the conversion keeps': [Cents, 0, 0],

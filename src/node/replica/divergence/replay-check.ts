@@ -18,6 +18,8 @@ export const replayCheckLimits = {
    * share of the time. Otherwise they wait, so a killed node may lack the last ones.
    */
   timeShare: 0.005,
+  /** The share while no command is applied, so that the files of many partitions catch up. */
+  idleTimeShare: 0.1,
   /** The unused time that is saved up for a burst of writes. */
   savedMsMax: 20,
   /** While the log waits for the disk this long, a write might block the event loop. */
@@ -107,15 +109,16 @@ export function keepOutcomes(
     replayCheck.pendingCount += 1;
   }
   if (records.length > 0) replayCheck.pending.set(partition.id, records);
+  replayCheck.isIdle = false;
   writeOutcomes(replicas);
 }
 
 /** Writes what waits, the oldest first. @param isClosing the time that it takes does not matter */
 export function writeOutcomes(replicas: Replicas, isClosing = false): void {
   const { replayCheck, settings, writer } = replicas;
-  const { pending, files } = replayCheck;
+  const { pending, files, isIdle } = replayCheck;
   if (pending.size === 0 || settings.evidenceDirectory === undefined) return;
-  const { timeShare, savedMsMax, diskMsMax } = replayCheckLimits;
+  const { timeShare, idleTimeShare, savedMsMax, diskMsMax } = replayCheckLimits;
   let timeMs = nowMs(replicas);
   if (timeMs - (writer.busySinceMs ?? timeMs) > diskMsMax) return;
   for (const [id, records] of pending) {
@@ -130,13 +133,14 @@ export function writeOutcomes(replicas: Replicas, isClosing = false): void {
     // One pause of the process must not keep the outcomes waiting for minutes.
     const spentMs = Math.min(timeMs - beganMs, savedMsMax / 4);
     const savedSinceMs = Math.max(replayCheck.notBeforeMs, timeMs - savedMsMax / timeShare);
-    replayCheck.notBeforeMs = savedSinceMs + spentMs / timeShare;
+    replayCheck.notBeforeMs = savedSinceMs + spentMs / (isIdle ? idleTimeShare : timeShare);
   }
 }
 
 export function tickReplayCheck(replicas: Replicas): void {
   const { replayCheck, partitions, node } = replicas;
   writeOutcomes(replicas);
+  replayCheck.isIdle = true;
   if (node.tickCount % sweepTicks !== 0) return;
   for (const [id, files] of replayCheck.files) {
     const partition = partitions.get(id);

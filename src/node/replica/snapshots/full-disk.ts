@@ -108,7 +108,10 @@ function compactBelowBase(replicas: Replicas, partition: Partition): void {
 /** About the size of the entries that a checkpoint would remove now. */
 function compactedBytesOf(replicas: Replicas, partition: Partition): number {
   const { applyState, retention, raft, storage } = partition;
-  if (applyState.lastApplied <= storage.baseIndex) return 0;
+  // The base may also be the snapshot of an idle state, which has compacted nothing.
+  const checkpointIndex = retention.checkpointMarks.at(-1)?.index ?? storage.baseIndex;
+  if (applyState.lastApplied < storage.baseIndex || applyState.lastApplied <= checkpointIndex)
+    return 0;
   const fromIndex = Math.max(retention.trailingIndex, raft.log.compactedIndex);
   const throughIndex = Math.min(
     trailingIndexAt(replicas, partition, applyState.lastApplied),
@@ -163,10 +166,13 @@ async function takeOwnCheckpoint(
   { index, bytesMax }: { readonly index: LogIndex; readonly bytesMax: number },
 ): Promise<void> {
   const term = termAt(partition.raft.log, index);
-  // Another snapshot may have become the base meanwhile. A second one would get its name.
-  if (term === undefined || index <= partition.storage.baseIndex) return;
+  const { baseIndex } = partition.storage;
+  // A later snapshot may have become the base meanwhile.
+  if (term === undefined || index < baseIndex) return;
   try {
-    await advanceBaseOfMachine(replicas, partition, { index, term, bytesMax });
+    // A second snapshot at the base's index would get its name.
+    if (index === baseIndex) allowCompaction(replicas, partition, { index, membersIndex: index });
+    else await advanceBaseOfMachine(replicas, partition, { index, term, bytesMax });
   } catch (error) {
     const fields = { partitionId: partition.id, reason: messageOf(error) };
     replicas.observe({ level: 'warn', name: 'checkpoint-failed', fields });

@@ -18,6 +18,7 @@ import { lastSnapshotBytes } from './stored.ts';
 export const idleLimits = {
   /** How long a partition must have had no write. */
   quietMs: 250,
+  developmentQuietMs: 10,
   /** A development node's timers may never pause. Its few writes then wait at most this long. */
   busyMs: 2_000,
   busyCountMax: 1_000,
@@ -25,9 +26,9 @@ export const idleLimits = {
   /** A node takes this many snapshots in a row, and after them one in each `pauseMs`. */
   burstCount: 16,
   pauseMs: 5_000,
-  developmentPauseMs: 250,
-  /** A larger snapshot counts as several. */
+  /** A larger snapshot counts as several, and on a development node a smaller one as a part. */
   countedBytes: 524_288,
+  developmentCountMin: 0.05,
 };
 
 /** Called when a machine has applied commands, also in a replay. */
@@ -63,10 +64,10 @@ export function nextIdlePartition(replicas: Replicas): Partition | undefined {
     if (!needsSnapshotAtStop(replicas, partition)) continue;
     const bytes = Math.max(stateBytesOf(replicas, partition) ?? 0, lastSnapshotBytes(partition));
     if (bytes > idleLimits.stateBytesMax) continue;
-    const { burstCount, developmentPauseMs, countedBytes } = idleLimits;
-    const pauseMs = isDevelopment(replicas) ? developmentPauseMs : idleLimits.pauseMs;
+    const { burstCount, pauseMs, countedBytes, developmentCountMin } = idleLimits;
+    const countMin = isDevelopment(replicas) ? developmentCountMin : 1;
     const savedSinceMs = Math.max(idle.notBeforeMs, timeMs - (burstCount - 1) * pauseMs);
-    idle.notBeforeMs = savedSinceMs + Math.max(1, bytes / countedBytes) * pauseMs;
+    idle.notBeforeMs = savedSinceMs + Math.max(countMin, bytes / countedBytes) * pauseMs;
     idle.taking = partition;
     return partition;
   }
@@ -74,9 +75,10 @@ export function nextIdlePartition(replicas: Replicas): Partition | undefined {
 }
 
 function isDue(replicas: Replicas, { firstMs, lastMs, count }: Unsaved, timeMs: number): boolean {
-  const { quietMs, busyMs, busyCountMax } = idleLimits;
-  if (timeMs - lastMs >= quietMs) return true;
-  return isDevelopment(replicas) && timeMs - firstMs >= busyMs && count <= busyCountMax;
+  const { quietMs, developmentQuietMs, busyMs, busyCountMax } = idleLimits;
+  if (!isDevelopment(replicas)) return timeMs - lastMs >= quietMs;
+  if (timeMs - lastMs >= developmentQuietMs) return true;
+  return timeMs - firstMs >= busyMs && count <= busyCountMax;
 }
 
 function isDevelopment({ settings }: Replicas): boolean {

@@ -11,8 +11,16 @@ export interface ReplayCheck {
   pendingCount: number;
   /** The files have used up their share of the time until then, on the monotonic clock. */
   notBeforeMs: number;
+  /** No command was applied since the last tick. */
+  isIdle: boolean;
 }
 
 export function newReplayCheck(): ReplayCheck {
-  return { files: new Map(), pending: new Map(), pendingCount: 0, notBeforeMs: -Infinity };
+  return {
+    files: new Map(),
+    pending: new Map(),
+    pendingCount: 0,
+    notBeforeMs: -Infinity,
+    isIdle: true,
+  };
 }

@@ -15,7 +15,7 @@ import { decodeValue, encodeValue } from '../formats.ts';
  */
 export type Parsing<Result> = Generator<PromiseLike<Parsed>, Result, Parsed>;
 
-/** A value of the input that its schema has replaced by another of the same type. */
+/** A value of the input that its schema has replaced by another. */
 interface Conversion {
   readonly path: readonly string[];
   readonly input: unknown;
@@ -54,11 +54,17 @@ export function* unrepeatablePath(
     !isDeepStrictEqual(valueAt(secondOutput, path), output);
   const secondOutput = yield* outputIfValid(schema, texts.output);
   if (secondOutput !== undefined) return all.find((each) => differsIn(secondOutput, each))?.path;
-  // The schema rejects some part of its own output, so each conversion is tried alone. The items of
-  // a list share a schema, so one item stands for all.
-  const byField = new Map(all.map((each) => [each.path.join('.').replace(/\b\d+\b/g, ''), each]));
+  // The schema rejects some part of its own output, so each conversion that keeps the type is tried
+  // alone. The items of a list share a schema, so one item stands for all.
+  const alike = all.filter(({ input, output }) => typeOf(input) === typeOf(output));
+  const byField = new Map(alike.map((each) => [each.path.join('.').replace(/\b\d+\b/g, ''), each]));
   for (const each of [...byField.values()].slice(0, conversionsMax))
-    if (differsIn(yield* outputIfValid(schema, withConversion(texts.input, each)), each))
+    if (
+      differsIn(
+        yield* outputIfValid(schema, encodeValue(withConversion(decodeValue(texts.input), each))),
+        each,
+      )
+    )
       return each.path;
   return undefined;
 }
@@ -78,37 +84,46 @@ function conversionsBetween(input: unknown, output: unknown): Conversion[] {
   // Data may have cycles.
   const seen = new Set<object>();
   for (const { path, input: before, output: after } of pairs) {
-    if (typeOf(before) !== typeOf(after)) continue;
     if (!isComparedByParts(before, after)) {
       if (!isDeepStrictEqual(before, after))
         conversions.push({ path, input: before, output: after });
     } else if (!seen.has(before)) {
       seen.add(before);
-      for (const [name, value] of Object.entries(before))
-        pairs.push({ path: [...path, name], input: value, output: propertyOf(after, name) });
+      const parts = partsOf(after);
+      for (const [name, value] of Object.entries(partsOf(before)))
+        pairs.push({ path: [...path, name], input: value, output: propertyOf(parts, name) });
     }
   }
   return conversions;
 }
 
 function isComparedByParts(one: unknown, other: unknown): one is object {
-  if (Array.isArray(one)) return one.length === (other as unknown[]).length;
+  if (typeOf(one) !== typeOf(other)) return false;
+  const parts = partsOf(one);
+  if (Array.isArray(parts)) return parts.length === (partsOf(other) as unknown[]).length;
   return typeOf(one) === typeOf({});
+}
+
+/** A Map or Set is treated as the list of its entries. */
+function partsOf<Value>(value: Value): Value | unknown[] {
+  return value instanceof Map || value instanceof Set ? [...value] : value;
 }
 
 function typeOf(value: unknown): string {
   return Object.prototype.toString.call(value);
 }
 
-/** An encoded input in which one value is converted already. */
-function withConversion(input: string, { path, output }: Conversion): string {
-  const name = path.at(-1);
-  if (name === undefined) return encodeValue(output);
-  const root = decodeValue(input);
-  Object.defineProperty(valueAt(root, path.slice(0, -1)), name, { value: output });
-  return encodeValue(root);
+/** The input, in which one value is converted already. It may be changed. */
+function withConversion(input: unknown, conversion: Conversion, depth = 0): unknown {
+  const name = conversion.path[depth];
+  if (name === undefined) return conversion.output;
+  const parts = partsOf(input);
+  const value = withConversion(propertyOf(parts, name), conversion, depth + 1);
+  Object.defineProperty(parts, name, { value });
+  if (input instanceof Map) return new Map(parts as [unknown, unknown][]);
+  return input instanceof Set ? new Set(parts as unknown[]) : parts;
 }
 
 function valueAt(root: unknown, path: readonly string[]): unknown {
-  return path.reduce(propertyOf, root);
+  return path.reduce((value, name) => propertyOf(partsOf(value), name), root);
 }

@@ -50,6 +50,6 @@ export async function checkRetry(access: ServiceAccess, { data }: JournalRecord)
   if (!(await isConvertedBySchema(schema, input, access.owner.timing.clock))) return;
   throw invalidArgument(
     'id',
-    `the message is not retried, because the schema of ${command} would still convert a value a second time; deploy a schema that only checks it, or call the command yourself and remove the message`,
+    `the message is not retried, because the schema of ${command} would still convert a value a second time; if its value is converted already, deploy a schema that only checks it; otherwise call the command yourself and remove the message`,
   );
 }
