@@ -118,7 +118,7 @@ function openGroup({ asyncStorageWrites, groupCount }: Shape): Group {
 /** Carries out everything that the replicas ask for, at once, until there is nothing left. */
 function drain(group: Group): void {
   const { replicas, inbox } = group;
-  for (let isBusy = true; isBusy; ) {
+  for (let isBusy = true; isBusy;) {
     isBusy = false;
     for (const replica of replicas) {
       while (hasReady(replica)) {

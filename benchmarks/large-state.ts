@@ -109,7 +109,7 @@ async function compactLog(leader: Member): Promise<void> {
 
 /** Waits until `follower` has applied what the leader had a moment ago. */
 async function catchUp(leader: Member, follower: Member): Promise<void> {
-  for (const endMs = performance.now() + operationMsMax; performance.now() < endMs; ) {
+  for (const endMs = performance.now() + operationMsMax; performance.now() < endMs;) {
     const { lastApplied } = await leader.ask('position');
     await pause(200);
     if ((await follower.ask('position')).lastApplied >= lastApplied) return;

@@ -70,7 +70,7 @@ for (const name of choicesOf('cases', values.cases, caseNames)) {
   const [on, off] = [() => measure(!values.control), () => measure(false)];
   const pairs: { on: number; off: number }[] = [];
   const startMs = performance.now();
-  for (let share = 0; share < 1 || pairs.length < pairsMin; ) {
+  for (let share = 0; share < 1 || pairs.length < pairsMin;) {
     // A fixed order could fall into step with the collector or with the log's batches.
     const micros =
       random.below(2) === 0

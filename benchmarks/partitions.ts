@@ -76,7 +76,7 @@ async function saved(directory: string): Promise<void> {
 
 /** Snapshots are written after their checkpoints have returned. */
 async function awaitSnapshots(directory: string, wantedCount: number): Promise<void> {
-  for (let count = 0; count < wantedCount; ) {
+  for (let count = 0; count < wantedCount;) {
     const before = count;
     const names = readdirSync(directory, { recursive: true, encoding: 'utf8' });
     count = names.filter((name) => name.endsWith(finishedSuffix)).length;

@@ -81,7 +81,7 @@ async function compare(
   roundCount: number,
 ): Promise<string> {
   for (const cluster of clusters)
-    for (let count = 0; count < warmUpCommands; )
+    for (let count = 0; count < warmUpCommands;)
       count += total(await cluster.round(load), 'commands');
   const sides = clusters.map((cluster) => ({ cluster, rounds: [] as Round[] }));
   for (let round = 0; round < roundCount; round++)

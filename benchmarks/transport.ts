@@ -251,7 +251,7 @@ async function receive({ senderEndpoint, windowBytes, ...choice }: ReceiverTask)
   transport.setPeer('sender', senderEndpoint);
   process.on('message', (wish) => {
     if (wish === 'cpu') process.send?.({ cpuMicros: cpuMicros() } satisfies ReceiverReport);
-    else void transport.close().then(() => process.disconnect());
+    else void transport.close().then(() => process.disconnect?.());
   });
   process.send?.({ endpoint } satisfies ReceiverReport);
 }

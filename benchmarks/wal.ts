@@ -217,7 +217,7 @@ async function measureOpening(engine: Engine, directory: string, entries: number
   let readCount = 0;
   let residentMax = residentBefore;
   for (const { partitionId, compactedIndex, lastIndex } of partitions) {
-    for (let fromIndex = compactedIndex + 1; fromIndex <= lastIndex; ) {
+    for (let fromIndex = compactedIndex + 1; fromIndex <= lastIndex;) {
       const endIndex = lastIndex + 1;
       const range = { partitionId, fromIndex, endIndex, bytesMax: 1_048_576 };
       const read = await again.read(range);

@@ -25,7 +25,7 @@ export function install() {
     npmCi(['--workspaces', '--include-workspace-root']);
     // Only these have scripts that are needed, to fetch the programs. They fail on a system for
     // which there is none, and `nodePath` then finds another.
-    npm(['rebuild', 'node', 'node-22', '--workspaces', '--include-workspace-root']);
+    npm(['rebuild', 'node', 'node-oldest', '--workspaces', '--include-workspace-root']);
     // npm runs every script of the project with the `node` that it finds here.
     if (!canRun(packagedNode)) {
       for (const name of ['node', 'node.cmd', 'node.ps1'])

@@ -122,7 +122,7 @@ export async function joinedModules(from, entries) {
  */
 
 /**
- * @param {import('rollup').ManualChunkMeta} graph
+ * @param {Parameters<import('rollup').GetManualChunk>[1]} graph
  * @param {(id: string) => string} nameOf
  * @returns {Map<string, Module>}
  */

@@ -4,9 +4,9 @@
 
 import path from 'node:path';
 import process from 'node:process';
-import { type Node, SyntaxKind } from 'typescript/unstable/ast';
-import * as is from 'typescript/unstable/ast/is';
-import { API, type Checker, type NodeHandle } from 'typescript/unstable/sync';
+import { type Node, SyntaxKind } from 'typescript/ast';
+import * as is from 'typescript/ast/is';
+import { API, type Checker, type NodeHandle } from 'typescript/sync';
 
 /** The methods that change a map, a set or an array. */
 const mutators: ReadonlySet<string> = new Set(
@@ -24,7 +24,9 @@ export function foreignWrites(folder: string): string[] {
   const api = new API({ cwd: folder });
   try {
     const configFile = path.join(folder, 'tsconfig.json');
-    const project = api.updateSnapshot({ openProjects: [configFile] }).getProject(configFile);
+    const project = api
+      .createSnapshot({ openProjects: [configFile] })
+      .getConfiguredProject(configFile);
     if (project === undefined) throw new Error(`${configFile} is not a project`);
     const { program, checker } = project;
     const inside = (file: string): string => path.relative(folder, file).replaceAll(path.sep, '/');

@@ -233,7 +233,7 @@ async function settleLeaders(
 /** The leaders once all nodes name the same ones, among themselves. */
 export async function agreedLeaders(nodes: readonly NodeProcess[]): Promise<readonly NodeId[]> {
   const isAmong = (leader: NodeId): boolean => nodes.some(({ nodeId }) => nodeId === leader);
-  for (const deadlineMs = performance.now() + answerMsMax; performance.now() < deadlineMs; ) {
+  for (const deadlineMs = performance.now() + answerMsMax; performance.now() < deadlineMs;) {
     const [first = [], ...others] = await Promise.all(nodes.map((node) => node.ask('leaders')));
     if (first.every(isAmong) && others.every((other) => other.join() === first.join()))
       return first;

@@ -43,7 +43,7 @@ export async function measureRoundTrip(roundTripMs: number): Promise<number> {
   const port = Number(link.endpoint.split(':')[1]);
   const socket = connect({ host: '127.0.0.1', port, noDelay: true });
   const timesMs: number[] = [];
-  for (const endMs = performance.now() + 1_000; performance.now() < endMs; ) {
+  for (const endMs = performance.now() + 1_000; performance.now() < endMs;) {
     const startMs = performance.now();
     socket.write('.');
     await once(socket, 'data');

@@ -104,7 +104,9 @@ answerParent<LargeStateRequests>({
   },
   update: ({ count }) =>
     inParallel(64, count, () => node.service(accounts).add(randomRow(), patient)),
-  checkpoint: async () => void (await node.checkpoint(1, patient)),
+  checkpoint: async () => {
+    await node.checkpoint(1, patient);
+  },
   startLoad({ perSecond }) {
     load = new OpenLoop(record, { perSecond }, () => node.service(accounts).add(randomRow()));
   },

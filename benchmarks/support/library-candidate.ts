@@ -59,7 +59,9 @@ function running(cluster: Cluster): RunningCluster {
         const role = callers.includes(node) ? 'caller' : 'other';
         return node.ask('stopProfile', { file: `${prefix}-${role}-${node.nodeId}.cpuprofile` });
       };
-      return async () => void (await Promise.all(nodes.map(stop)));
+      return async () => {
+        await Promise.all(nodes.map(stop));
+      };
     },
     [Symbol.asyncDispose]: () => cluster[Symbol.asyncDispose](),
   };

@@ -3,12 +3,7 @@
 
 import { randomInt, randomUUID } from 'node:crypto';
 import { readdirSync, readFileSync } from 'node:fs';
-import {
-  constants,
-  type NodeGCPerformanceDetail,
-  type PerformanceEntry,
-  PerformanceObserver,
-} from 'node:perf_hooks';
+import { constants, type PerformanceEntry, PerformanceObserver } from 'node:perf_hooks';
 import process from 'node:process';
 import { setTimeout as pause } from 'node:timers/promises';
 import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
@@ -104,7 +99,7 @@ setFlagsFromString('--expose-gc');
 const collectGarbage = runInNewContext('gc') as () => void;
 
 new PerformanceObserver((list) => {
-  const isFull = (entry: PerformanceEntry & { detail?: NodeGCPerformanceDetail }): boolean =>
+  const isFull = (entry: PerformanceEntry & { detail?: { kind: number } }): boolean =>
     entry.detail?.kind === constants.NODE_PERFORMANCE_GC_MAJOR;
   if (list.getEntries().some(isFull)) heapUsedBytes = process.memoryUsage().heapUsed;
 }).observe({ type: 'gc' });

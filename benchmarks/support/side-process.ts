@@ -106,7 +106,9 @@ export function answerAsSide(open: (opening: Opening) => Promise<Opened>): void 
       return opened.node?.http?.url ?? '';
     },
     leader,
-    prepare: async () => void (await opened.prepare?.()),
+    prepare: async () => {
+      await opened.prepare?.();
+    },
     cpuMs,
     async round({ load, inFlight, ...length }) {
       const beforeMs = cpuMs();
@@ -155,7 +157,7 @@ async function closedLoop(
   const [latencies, startMs] = [noLatencies(), performance.now()];
   let count = 0;
   const keepCalling = async (_: unknown, caller: number): Promise<void> => {
-    for (let nowMs = startMs; count < length.count || nowMs - startMs < length.ms; ) {
+    for (let nowMs = startMs; count < length.count || nowMs - startMs < length.ms;) {
       count += 1;
       const sinceMs = nowMs;
       await call(caller);

@@ -255,7 +255,7 @@ export async function* namesIn(
   prefix: string,
   { after: start, limit = pageNamesMax }: { readonly after?: string; readonly limit?: number } = {},
 ): AsyncGenerator<string, undefined> {
-  for (let after = start; ; ) {
+  for (let after = start; ;) {
     const page = await callStore(objects, (store, call) =>
       store.list(prefix, { ...call, after, limit }),
     );

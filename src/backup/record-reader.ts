@@ -112,7 +112,7 @@ export class RecordReader {
     passes: (record: BackupRecord) => boolean,
   ): Promise<BackupRecord | undefined> {
     let found: BackupRecord | undefined;
-    for (let { fromSequence: low, throughSequence: high } = range; low <= high; ) {
+    for (let { fromSequence: low, throughSequence: high } = range; low <= high;) {
       const middle = Math.floor((low + high) / 2);
       const record = await this.#readableAmong({ fromSequence: middle, throughSequence: high });
       if (record === undefined) high = middle - 1;

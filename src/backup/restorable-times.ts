@@ -155,7 +155,7 @@ async function stretchesOf(survey: Survey, listed: SequenceRange): Promise<Recor
   const bySequence = Map.groupBy(layouts, sequenceIn);
   const stretches: RecordRange[] = [];
   let previousLayout: string | undefined;
-  for (let throughSequence = listed.throughSequence; throughSequence >= listed.fromSequence; ) {
+  for (let throughSequence = listed.throughSequence; throughSequence >= listed.fromSequence;) {
     const hole = holes.find((each) => hasRecord(each, throughSequence));
     const layout = previousLayout ?? (hole ? undefined : await layoutAt(survey, throughSequence));
     const start = layout === undefined ? hole?.fromSequence : sequenceIn(layout);

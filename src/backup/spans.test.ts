@@ -54,7 +54,7 @@ test('however many gaps follow, every listed cut stays listed, and so do the lon
   const random = seededRandom(1);
   let spans: readonly Span[] = [];
   const cuts: { sequence: number; timeMs: number; gapMs: number; isJoined: boolean }[] = [];
-  for (let sequence = 1, timeMs = 0; cuts.length < 2 * listedGapsMax; ) {
+  for (let sequence = 1, timeMs = 0; cuts.length < 2 * listedGapsMax;) {
     // The record before a cut that is not joined has cuts without bases.
     const isJoined = random.below(20) > 0;
     const gapMs = 6_000 + 1_000 * random.below(1_000) + cuts.length;

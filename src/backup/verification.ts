@@ -44,7 +44,7 @@ export interface Reporting {
  */
 export async function keepVerifying(chain: Chain, reporting: Reporting): Promise<void> {
   const { clock, signal } = chain.objects;
-  for (let pauseMs: number = pauses.msMin; ; ) {
+  for (let pauseMs: number = pauses.msMin; ;) {
     await pause(clock, Math.max(pauses.msMin, Math.ceil(pauseMs)), { signal });
     if (signal.aborted) return;
     const head = completeHead(chain);
@@ -64,7 +64,7 @@ export async function keepVerifying(chain: Chain, reporting: Reporting): Promise
 export async function keepProbing(chain: Chain, reporting: Reporting): Promise<void> {
   const { clock, signal, probe } = chain.objects;
   const objects = withRetries(chain, reporting);
-  for (let turn = 0; probe !== undefined; ) {
+  for (let turn = 0; probe !== undefined;) {
     await pause(clock, probeLimits.intervalMs, { signal });
     if (signal.aborted) return;
     const head = completeHead(chain);

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../test/support/property-seed.ts';
 import {
   ByteReader,
@@ -60,8 +60,8 @@ function written(fill: (writer: ByteWriter) => void): Uint8Array {
 }
 
 describe('a byte writer and its reader', () => {
-  it('give back what was written, in the same order, and nothing more', () => {
-    fc.assert(
+  it('give back what was written, in the same order, and nothing more', async () => {
+    await fc.assert(
       fc.property(fc.array(field, { maxLength: 20 }), fc.nat(64), (fields, capacity) => {
         const writer = new ByteWriter(capacity);
         for (const each of fields) write(writer, each);
@@ -117,7 +117,7 @@ describe('a byte writer and its reader', () => {
 });
 
 describe('a byte reader', () => {
-  it('reads foreign bytes or throws MalformedBytesError, and stays inside its part of the buffer', () => {
+  it('reads foreign bytes or throws MalformedBytesError, and stays inside its part of the buffer', async () => {
     const kinds = fc.constantFrom<Field['kind']>(
       'uint8',
       'uint32',
@@ -126,7 +126,7 @@ describe('a byte reader', () => {
       'text',
       'raw',
     );
-    fc.assert(
+    await fc.assert(
       fc.property(
         fc.uint8Array({ maxLength: 40 }),
         fc.nat(40),
@@ -153,8 +153,8 @@ describe('a byte reader', () => {
     );
   });
 
-  it('throws at every place where a record can be cut short', () => {
-    fc.assert(
+  it('throws at every place where a record can be cut short', async () => {
+    await fc.assert(
       fc.property(fc.array(field, { minLength: 1, maxLength: 5 }), (fields) => {
         const bytes = written((writer) => {
           for (const each of fields) write(writer, each);
@@ -196,8 +196,8 @@ describe('a byte reader', () => {
 });
 
 describe('UTF-8 text', () => {
-  it('keeps every well-formed text, a byte order mark and zero bytes included', () => {
-    fc.assert(
+  it('keeps every well-formed text, a byte order mark and zero bytes included', async () => {
+    await fc.assert(
       fc.property(fc.string({ unit: 'binary' }), (text) => {
         assert.equal(utf8Text(utf8Bytes(text)), text);
       }),

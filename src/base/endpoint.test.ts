@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { isIPv6 } from 'node:net';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../test/support/property-seed.ts';
 import { formatEndpoint, isLoopbackHost, isNodeId, parseEndpoint } from './endpoint.ts';
 
@@ -81,7 +81,7 @@ test('port 0 is an endpoint only where a free port may be asked for', () => {
   assert.throws(() => parseEndpoint('127.0.0.1:0', { option, portMin: 1 }), /from 1 to 65535/);
 });
 
-test('IPv6 addresses are those that Node takes for IPv6 addresses', () => {
+test('IPv6 addresses are those that Node takes for IPv6 addresses', async () => {
   const groups = fc.array(fc.constantFrom('', '0', '1', 'abcd', 'FFFF', '1.2.3.4', '12345', 'g'), {
     maxLength: 9,
   });
@@ -89,7 +89,7 @@ test('IPv6 addresses are those that Node takes for IPv6 addresses', () => {
     groups.map((parts) => parts.join(':')),
     fc.ipV6(),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(nearlyAddresses, (address) => {
       let isTaken = true;
       try {

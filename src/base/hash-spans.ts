@@ -126,7 +126,7 @@ export function writeSpans(writer: ByteWriter, spans: Spans): void {
 /** @throws MalformedBytesError */
 export function readSpans(reader: ByteReader): Spans {
   const spans: Spans = [];
-  for (let [endHash, width] = [0, 0]; endHash !== hashEnd; ) {
+  for (let [endHash, width] = [0, 0]; endHash !== hashEnd;) {
     const zigzag = reader.varint();
     width += zigzag % 2 === 0 ? zigzag / 2 : -(zigzag + 1) / 2;
     endHash += width;

@@ -56,13 +56,11 @@ export type AnswerOf<Query> = Query extends {
 
 /** The answer of a query, or one of its refusals. */
 export type QueryAttempt<Query> =
-  | { readonly refusal: undefined; readonly result: AnswerOf<Query> }
-  | RefusalOf<Query>;
+  { readonly refusal: undefined; readonly result: AnswerOf<Query> } | RefusalOf<Query>;
 
 /** The result of a command, or one of its refusals. */
 export type Attempt<Command> =
-  | { readonly refusal: undefined; readonly result: ResultOf<Command> }
-  | RefusalOf<Command>;
+  { readonly refusal: undefined; readonly result: ResultOf<Command> } | RefusalOf<Command>;
 
 export type Arguments<Operation, Options> =
   undefined extends GivenOf<Operation>

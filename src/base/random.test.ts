@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../test/support/property-seed.ts';
 import { seededRandom } from './random.ts';
 
@@ -15,8 +15,8 @@ function take(seed: number, count: number, bound = 0x1_0000_0000): number[] {
 const seeds = fc.maxSafeInteger();
 
 describe('the seeded random source', () => {
-  it('repeats a stream for its seed, and mixes both kinds of draws the same way', () => {
-    fc.assert(
+  it('repeats a stream for its seed, and mixes both kinds of draws the same way', async () => {
+    await fc.assert(
       fc.property(seeds, fc.array(fc.boolean(), { maxLength: 40 }), (seed, draws) => {
         const [a, b] = [seededRandom(seed), seededRandom(seed)];
         for (const isUnit of draws) {
@@ -33,8 +33,8 @@ describe('the seeded random source', () => {
     assert.deepEqual(take(Number.MAX_SAFE_INTEGER, 2), [219_981_187, 3_356_140]);
   });
 
-  it('gives neighbouring seeds, and seeds that differ only above 32 bits, different streams', () => {
-    fc.assert(
+  it('gives neighbouring seeds, and seeds that differ only above 32 bits, different streams', async () => {
+    await fc.assert(
       fc.property(seeds, fc.constantFrom(1, 0x1_0000_0000), (seed, distance) => {
         const other = Number.isSafeInteger(seed + distance) ? seed + distance : seed - distance;
         assert.notDeepEqual(take(seed, 8), take(other, 8));
@@ -49,8 +49,8 @@ describe('the seeded random source', () => {
     );
   });
 
-  it('stays inside its bounds', () => {
-    fc.assert(
+  it('stays inside its bounds', async () => {
+    await fc.assert(
       fc.property(seeds, fc.integer({ min: 1, max: 0x1_0000_0000 }), (seed, bound) => {
         const random = seededRandom(seed);
         for (let i = 0; i < 20; i++) {

@@ -139,10 +139,7 @@ export interface DeleteRangeOptions extends CallOptions, KeyBounds {
 
 /** The text of JSON lines with their line ends, whole or in pieces, such as a file's stream. */
 export type ImportSource =
-  | string
-  | Uint8Array
-  | Iterable<string | Uint8Array>
-  | AsyncIterable<string | Uint8Array>;
+  string | Uint8Array | Iterable<string | Uint8Array> | AsyncIterable<string | Uint8Array>;
 
 /** How `import` writes, and reports its progress. `timeoutMs` bounds each write. */
 export interface ImportOptions extends CallOptions {

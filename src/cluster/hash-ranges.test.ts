@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../test/support/property-seed.ts';
 import { utf8Bytes } from '../base/bytes.ts';
 import { keyRoutings } from '../base/node-limits.ts';
@@ -48,8 +48,8 @@ test('the hash of a key is xxHash32 with seed 0, for ever', () => {
   assert.equal(hashOfBytes(everyByte).toString(16), 'd836879f');
 });
 
-test('the hash of a view does not depend on what surrounds it', () => {
-  fc.assert(
+test('the hash of a view does not depend on what surrounds it', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 80 }), fc.nat(9), (bytes, offset) => {
       const surrounded = new Uint8Array(bytes.byteLength + 20).fill(0xee);
       surrounded.set(bytes, offset);
@@ -76,8 +76,8 @@ test('a single changed bit changes half of the hash on average', () => {
   assert.ok(Math.abs(average - 16) < 0.25, `${average} of 32 bits`);
 });
 
-test('even ranges cover every hash exactly once and differ in size by one at most (slow)', () => {
-  fc.assert(
+test('even ranges cover every hash exactly once and differ in size by one at most (slow)', async () => {
+  await fc.assert(
     fc.property(counts, (partitionCount) => {
       const ranges = evenRanges(partitionCount);
       assert.equal(brokenRuleOf(ranges), undefined);
@@ -90,7 +90,7 @@ test('even ranges cover every hash exactly once and differ in size by one at mos
   );
 });
 
-test('the owner of a hash is the one partition whose range holds it', () => {
+test('the owner of a hash is the one partition whose range holds it', async () => {
   const divisions = fc
     .uniqueArray(fc.integer({ min: 1, max: hashEnd - 1 }), { maxLength: 40 })
     .map((cuts) => {
@@ -101,7 +101,7 @@ test('the owner of a hash is the one partition whose range holds it', () => {
         endHash,
       }));
     });
-  fc.assert(
+  await fc.assert(
     fc.property(divisions, hashes, (ranges, hash) => {
       const holders = ranges.filter((range) => range.fromHash <= hash && hash < range.endHash);
       assert.deepEqual(

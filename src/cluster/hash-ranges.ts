@@ -87,7 +87,7 @@ export function brokenRuleOf(
   let at = 0;
   for (const space of spaces) {
     const spaceEnd = (space + 1) * hashEnd;
-    for (let endHash = space * hashEnd; endHash !== spaceEnd; ) {
+    for (let endHash = space * hashEnd; endHash !== spaceEnd;) {
       const range = ranges[at++];
       if (range === undefined || range.endHash > spaceEnd) return 'the ranges cover every hash';
       const { partitionId } = range;

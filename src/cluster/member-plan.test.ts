@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../test/support/property-seed.ts';
 import { isKommanderError } from '../base/errors.ts';
 import type { MembershipChange } from '../ports/calls.ts';
@@ -146,8 +146,8 @@ const configurations = fc
   .filter(({ voters }) => voters.length > 0);
 const subsets = fc.subarray(roster);
 
-test('on every way there are as many voters as before or as wanted, who votes has caught up, and the end is the wanted one', () => {
-  fc.assert(
+test('on every way there are as many voters as before or as wanted, who votes has caught up, and the end is the wanted one', async () => {
+  await fc.assert(
     fc.property(
       configurations,
       configurations,

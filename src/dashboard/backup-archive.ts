@@ -57,7 +57,7 @@ async function* framesOf(
       throw new Error('the backup is too large for a browser: use `kommander backup`');
     }
     const bytes = new Uint8Array(length);
-    for (let at = 0; at < length; ) {
+    for (let at = 0; at < length;) {
       if (rest.length === 0) {
         const { done, value } = await reader.read();
         if (done) return undefined;

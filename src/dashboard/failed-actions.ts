@@ -106,7 +106,7 @@ export async function allFailures<Item extends Failed>(
   const isWhole = oldest.length < listedMax && JSON.stringify(oldest).length < wholeLengthMax;
   async function* groups(): AsyncGenerator<readonly Item[]> {
     const seen = new Set<string>();
-    for (let items = oldest; items.length > 0; ) {
+    for (let items = oldest; items.length > 0;) {
       for (const { id } of items) seen.add(id);
       yield items;
       const listed = isWhole ? [] : await oldestOf(source, listedMax, timeoutSignal());

@@ -33,7 +33,9 @@ export type Codecs = Pick<AnyDefinition, 'codec' | 'resultCodec'>;
  * All versions must have the very same codecs, but each bundle has its own copy. So the codecs of
  * one version are picked out here, and `withCodecs` gives them to the others.
  */
+// oxlint-disable-next-line typescript/no-deprecated -- This implements it.
 export function codecsOf({ codec, resultCodec }: Codecs): Codecs {
+  // oxlint-disable-next-line typescript/no-deprecated -- This implements it.
   return { ...(codec && { codec }), ...(resultCodec && { resultCodec }) };
 }
 

@@ -19,8 +19,7 @@ const freshMs = 1_000;
 
 /** A file with one token per line, or such lines and what messages call them. */
 export type TokenSource =
-  | { readonly file: string }
-  | { readonly token: string; readonly sourceName?: string };
+  { readonly file: string } | { readonly token: string; readonly sourceName?: string };
 
 /** The tokens that are accepted now. */
 export interface Tokens {

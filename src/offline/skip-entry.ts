@@ -124,7 +124,7 @@ function chosenStop(stops: readonly Stop[], entry: string): Stop {
 async function hasWrites(wal: Wal, target: StoredPartition, split: Stop): Promise<boolean> {
   const { partitionId, base, lastIndex } = target;
   if ((descriptorOf(base.data)?.machineIndex ?? 0) > split.index) return true;
-  for (let fromIndex = base.index + 1; fromIndex <= lastIndex; ) {
+  for (let fromIndex = base.index + 1; fromIndex <= lastIndex;) {
     const range = { partitionId, fromIndex, endIndex: lastIndex + 1, bytesMax: 65_536 };
     const entries = await wal.read(range);
     if (entries.length === 0 || entries.some(hasPayload)) return true;

@@ -103,7 +103,7 @@ function liveAcrossReloads(
   let currentQuery: AsyncGenerator<unknown, void> | undefined;
   let isCancelled = false;
   async function* follow(): AsyncGenerator<unknown, void> {
-    for (let node = await slot.open(); !isCancelled; ) {
+    for (let node = await slot.open(); !isCancelled;) {
       try {
         currentQuery = methodIn(node).live(...given);
         return yield* currentQuery;

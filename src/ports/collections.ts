@@ -25,7 +25,7 @@ export function collectNow(part: 'young' | 'all'): void {
  */
 export function collectSoon(): void {
   try {
-    void new ArrayBuffer(gcTriggerBytes);
+    new ArrayBuffer(gcTriggerBytes);
   } catch (error) {
     // The address space is limited. The caller falls back on `collectNow`.
     if (!(error instanceof RangeError)) throw error;

@@ -4,7 +4,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../test/support/property-seed.ts';
 import { MalformedBytesError } from '../base/bytes.ts';
 import {
@@ -181,9 +181,9 @@ test("a payload in somebody else's buffer is copied and the buffer is left alone
   }
 });
 
-test('a run is damaged at any byte: it is refused', () => {
+test('a run is damaged at any byte: it is refused', async () => {
   const run = onlyRun(goldenEntries());
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.nat({ max: run.byteLength - 1 }),
       fc.integer({ min: 1, max: 0xff }),
@@ -286,8 +286,8 @@ const entryLists: fc.Arbitrary<Entry[]> = fc
     return log;
   });
 
-test('runs of any log, decoded, are the log again (slow)', () => {
-  fc.assert(
+test('runs of any log, decoded, are the log again (slow)', async () => {
+  await fc.assert(
     fc.property(entryLists, (log) => {
       const before = texts(log);
       const runs = encodeRuns(log);

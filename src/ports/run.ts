@@ -100,7 +100,7 @@ const LaidOutEntry = plainConstructor(function (
  */
 export function encodeRuns(entries: readonly Entry[]): Uint8Array[] {
   const runs: Uint8Array[] = [];
-  for (let from = 0; from < entries.length; ) {
+  for (let from = 0; from < entries.length;) {
     const whole = wholeRunAt(entries, from);
     const end = whole === undefined ? loosePartEnd(entries, from) : whole.end;
     runs.push(whole === undefined ? copyRun(entries, from, end) : whole.bytes);
@@ -252,7 +252,7 @@ function copyRun(entries: readonly Entry[], from: number, end: number): Uint8Arr
   }
   const bytes = zeroBytes(totalBytes);
   let at = runHeaderBytes;
-  for (let i = from; i < end; ) {
+  for (let i = from; i < end;) {
     const stretchEnd = recordsEnd(entries, i, end);
     if (stretchEnd === i) {
       at = writeRecord(bytes, at, entries[i] as Entry);

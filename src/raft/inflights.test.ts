@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../test/support/property-seed.ts';
 import {
   addInflight,
@@ -28,8 +28,8 @@ const command = fc.oneof(
 );
 
 describe('the window of inflight appends', () => {
-  it('counts messages and bytes like a list of them, whatever was added and freed before', () => {
-    fc.assert(
+  it('counts messages and bytes like a list of them, whatever was added and freed before', async () => {
+    await fc.assert(
       fc.property(
         fc.integer({ min: 1, max: 20 }),
         fc.oneof(fc.integer({ min: 1, max: 60 }), fc.constant(Number.POSITIVE_INFINITY)),

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../test/support/property-seed.ts';
 import {
   appendToLog,
@@ -101,8 +101,8 @@ const ascendingTerms = fc
   .map((terms) => terms.sort((a, b) => a - b));
 
 describe('the terms of a log', () => {
-  it('are those of its entries, however much is compacted, stored or trimmed', () => {
-    fc.assert(
+  it('are those of its entries, however much is compacted, stored or trimmed', async () => {
+    await fc.assert(
       fc.property(ascendingTerms, fc.nat(14), fc.nat(14), (terms, compacted, trimmed) => {
         const log = logOf(terms);
         settle(log);
@@ -120,8 +120,8 @@ describe('the terms of a log', () => {
     );
   });
 
-  it('are the same in a log that was opened with its runs of terms', () => {
-    fc.assert(
+  it('are the same in a log that was opened with its runs of terms', async () => {
+    await fc.assert(
       fc.property(ascendingTerms, (terms) => {
         const written = logOf(terms);
         const opened = openLog({
@@ -139,8 +139,8 @@ describe('the terms of a log', () => {
     );
   });
 
-  it('decide which log is more up to date, before length does (§5.4.1)', () => {
-    fc.assert(
+  it('decide which log is more up to date, before length does (§5.4.1)', async () => {
+    await fc.assert(
       fc.property(ascendingTerms, fc.nat(7), fc.nat(20), (terms, term, index) => {
         const lastOwn = { term: terms.at(-1) ?? 0, index: terms.length };
         const isAtLeast = term !== lastOwn.term ? term > lastOwn.term : index >= lastOwn.index;
@@ -164,8 +164,8 @@ describe('appending', () => {
     fc.record({ verb: fc.constant('compact' as const), index: fc.nat(20) }),
   );
 
-  it('replaces what follows its first entry and nothing committed, whatever was stored or trimmed', () => {
-    fc.assert(
+  it('replaces what follows its first entry and nothing committed, whatever was stored or trimmed', async () => {
+    await fc.assert(
       fc.property(fc.array(operation, { maxLength: 40 }), (operations) => {
         const log = logOf([]);
         let model: Term[] = [];
@@ -258,8 +258,8 @@ function agreedIndex(a: readonly Term[], b: readonly Term[]): LogIndex {
 }
 
 describe('the search for where two logs agree', () => {
-  it('has two logs with the same entry at an index agree on everything before it (§5.3, log matching)', () => {
-    fc.assert(
+  it('has two logs with the same entry at an index agree on everything before it (§5.3, log matching)', async () => {
+    await fc.assert(
       fc.property(raftLogs, (logs) => {
         const [a = [], b = []] = logs;
         const left = logOf(a);
@@ -273,8 +273,8 @@ describe('the search for where two logs agree', () => {
     );
   });
 
-  it('hints at the highest index whose term is not above the one asked for', () => {
-    fc.assert(
+  it('hints at the highest index whose term is not above the one asked for', async () => {
+    await fc.assert(
       fc.property(ascendingTerms, fc.nat(16), fc.nat(7), (terms, index, term) => {
         const hint = conflictHint(logOf(terms), { index, term });
         if (index > terms.length) return assert.deepEqual(hint, { index, term: 0 });
@@ -294,8 +294,8 @@ describe('the search for where two logs agree', () => {
     assert.deepEqual(conflictHint(log, { index: 2, term: 9 }), { index: 2, term: 0 });
   });
 
-  it('ends exactly where the logs agree, after at most one probe for each term of either log', () => {
-    fc.assert(
+  it('ends exactly where the logs agree, after at most one probe for each term of either log', async () => {
+    await fc.assert(
       fc.property(raftLogs, (logs) => {
         const [leaderTerms = [], followerTerms = []] = logs;
         const leader = logOf(leaderTerms);
@@ -320,9 +320,9 @@ describe('the search for where two logs agree', () => {
     );
   });
 
-  it('takes any messages of one leader, repeated, late and out of order, and never cuts off what matches', () => {
+  it('takes any messages of one leader, repeated, late and out of order, and never cuts off what matches', async () => {
     const message = fc.record({ prevIndex: fc.nat(20), count: fc.nat(6) });
-    fc.assert(
+    await fc.assert(
       fc.property(raftLogs, fc.array(message, { maxLength: 12 }), (logs, messages) => {
         const [leaderTerms = [], followerTerms = []] = logs;
         const follower = logOf(followerTerms);
@@ -344,8 +344,8 @@ describe('the search for where two logs agree', () => {
 });
 
 describe('reading entries', () => {
-  it('gives a contiguous page across store and memory: at least one entry, and no more than fit', () => {
-    fc.assert(
+  it('gives a contiguous page across store and memory: at least one entry, and no more than fit', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.nat(30), { minLength: 1, maxLength: 12 }),
         fc.nat(12),
@@ -405,8 +405,8 @@ describe('reading entries', () => {
 });
 
 describe('committed entries', () => {
-  it('are handed out once, in order, in pages within the limit of what is being applied', () => {
-    fc.assert(
+  it('are handed out once, in order, in pages within the limit of what is being applied', async () => {
+    await fc.assert(
       fc.property(
         fc.array(fc.nat(40), { minLength: 1, maxLength: 15 }),
         fc.integer({ min: 1, max: 200 }),

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../test/support/property-seed.ts';
 import { ConfChangeKind, type SingleChange, Transition } from './conf-change.ts';
 import {
@@ -66,8 +66,10 @@ function performOrStay(conf: ConfState, op: Operation): ConfState {
  * Runs `check` on every pair of consecutive configurations of random histories that begin with one
  * voter.
  */
-function forEveryStep(check: (before: ConfState, after: ConfState, op: Operation) => void): void {
-  fc.assert(
+async function forEveryStep(
+  check: (before: ConfState, after: ConfState, op: Operation) => void,
+): Promise<void> {
+  await fc.assert(
     fc.property(fc.array(operation, { maxLength: 12 }), (operations) => {
       let conf = changeSimple(emptyConfState, [add(1)]);
       for (const op of operations) {
@@ -91,8 +93,8 @@ function quorumsOf(conf: ConfState): ReplicaId[][] {
 }
 
 describe('every sequence of configuration changes', () => {
-  it('keeps voters and learners apart, and next learners among the outgoing voters only', () => {
-    forEveryStep((_, conf) => {
+  it('keeps voters and learners apart, and next learners among the outgoing voters only', async () => {
+    await forEveryStep((_, conf) => {
       checkConfState(conf);
       const voters = new Set([...conf.voters, ...conf.votersOutgoing]);
       assert.ok(conf.learners.every((id) => !voters.has(id)));
@@ -101,8 +103,8 @@ describe('every sequence of configuration changes', () => {
     });
   });
 
-  it('makes every quorum of a configuration meet every quorum of the next one (thesis 4.1, 4.3)', () => {
-    forEveryStep((before, after) => {
+  it('makes every quorum of a configuration meet every quorum of the next one (thesis 4.1, 4.3)', async () => {
+    await forEveryStep((before, after) => {
       for (const old of quorumsOf(before)) {
         for (const young of quorumsOf(after)) {
           assert.ok(
@@ -114,15 +116,15 @@ describe('every sequence of configuration changes', () => {
     });
   });
 
-  it('always leaves a voter, and never lists replica 0', () => {
-    forEveryStep((_, conf) => {
+  it('always leaves a voter, and never lists replica 0', async () => {
+    await forEveryStep((_, conf) => {
       assert.ok(conf.voters.length > 0);
       assert.ok(!isMember(conf, 0));
     });
   });
 
-  it('changes at most one voter at a time outside of joint configurations', () => {
-    forEveryStep((before, after, op) => {
+  it('changes at most one voter at a time outside of joint configurations', async () => {
+    await forEveryStep((before, after, op) => {
       if (op.verb !== 'simple') return;
       const left = before.voters.filter((id) => !after.voters.includes(id));
       const came = after.voters.filter((id) => !before.voters.includes(id));
@@ -130,16 +132,16 @@ describe('every sequence of configuration changes', () => {
     });
   });
 
-  it('keeps every outgoing voter a member until the joint configuration is left', () => {
-    forEveryStep((before, after, op) => {
+  it('keeps every outgoing voter a member until the joint configuration is left', async () => {
+    await forEveryStep((before, after, op) => {
       if (op.verb !== 'enter' || after === before) return;
       assert.deepEqual(after.votersOutgoing, before.voters);
       assert.ok(before.voters.every((id) => isVoter(after, id)));
     });
   });
 
-  it('does not change its argument', () => {
-    fc.assert(
+  it('does not change its argument', async () => {
+    await fc.assert(
       fc.property(fc.array(operation, { maxLength: 8 }), operation, (operations, last) => {
         const conf = operations.reduce(performOrStay, changeSimple(emptyConfState, [add(1)]));
         const copy = structuredClone(conf);
@@ -149,8 +151,8 @@ describe('every sequence of configuration changes', () => {
     );
   });
 
-  it('lists all members and all voters once, ascending', () => {
-    forEveryStep((_, conf) => {
+  it('lists all members and all voters once, ascending', async () => {
+    await forEveryStep((_, conf) => {
       const members = [...conf.voters, ...conf.votersOutgoing, ...conf.learners];
       assert.deepEqual(
         membersOf(conf),
@@ -167,8 +169,8 @@ describe('every sequence of configuration changes', () => {
 });
 
 describe('a joint configuration', () => {
-  it('reaches every configuration that simple changes of the same list would describe', () => {
-    fc.assert(
+  it('reaches every configuration that simple changes of the same list would describe', async () => {
+    await fc.assert(
       fc.property(changes, fc.boolean(), (list, autoLeave) => {
         const op = { verb: 'enter' as const, changes: list, autoLeave };
         const joint = performOrStay(three, op);

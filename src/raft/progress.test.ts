@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../test/support/property-seed.ts';
 import { isFull } from './inflights.ts';
 import {
@@ -105,8 +105,10 @@ function accept(progress: Progress, index: number): void {
   else if (progress.state === 'replicate') freeAcknowledged(progress);
 }
 
-function forEveryStep(check: (before: Progress, after: Progress, step: Command) => void): void {
-  fc.assert(
+async function forEveryStep(
+  check: (before: Progress, after: Progress, step: Command) => void,
+): Promise<void> {
+  await fc.assert(
     fc.property(fc.array(command, { maxLength: 60 }), (commands) => {
       const progress = openProgress();
       for (const step of commands) {
@@ -119,25 +121,25 @@ function forEveryStep(check: (before: Progress, after: Progress, step: Command) 
 }
 
 describe('every history of a follower’s progress', () => {
-  it('keeps matchIndex below nextIndex', () => {
-    forEveryStep((_, { matchIndex, nextIndex }) => assert.ok(matchIndex < nextIndex));
+  it('keeps matchIndex below nextIndex', async () => {
+    await forEveryStep((_, { matchIndex, nextIndex }) => assert.ok(matchIndex < nextIndex));
   });
 
-  it('never forgets within a term what the follower has confirmed', () => {
-    forEveryStep((before, after, step) => {
+  it('never forgets within a term what the follower has confirmed', async () => {
+    await forEveryStep((before, after, step) => {
       if (step.verb !== 'newTerm') assert.ok(after.matchIndex >= before.matchIndex);
     });
   });
 
-  it('knows of a snapshot on the way exactly in state snapshot, and sends nothing meanwhile', () => {
-    forEveryStep((_, progress) => {
+  it('knows of a snapshot on the way exactly in state snapshot, and sends nothing meanwhile', async () => {
+    await forEveryStep((_, progress) => {
       assert.equal(progress.snapshotIndex !== undefined, progress.state === 'snapshot');
       if (progress.state === 'snapshot') assert.ok(isHeldBack(progress));
     });
   });
 
-  it('has messages on the way only in state replicate, within the window, above what is confirmed', () => {
-    forEveryStep((_, { state, inflights, matchIndex, nextIndex }) => {
+  it('has messages on the way only in state replicate, within the window, above what is confirmed', async () => {
+    await forEveryStep((_, { state, inflights, matchIndex, nextIndex }) => {
       assert.ok(inflights.count <= inflightMessagesMax);
       if (state !== 'replicate') assert.equal(inflights.count, 0);
       if (inflights.count === 0) return;
@@ -147,15 +149,15 @@ describe('every history of a follower’s progress', () => {
     });
   });
 
-  it('pauses when the window is full', () => {
-    forEveryStep((_, progress, step) => {
+  it('pauses when the window is full', async () => {
+    await forEveryStep((_, progress, step) => {
       if (step.verb !== 'send' || progress.state !== 'replicate') return;
       assert.equal(progress.isPaused, isFull(progress.inflights));
     });
   });
 
-  it('steps back only on a refusal, a loss or a new term, and never below what is confirmed', () => {
-    forEveryStep((before, after, step) => {
+  it('steps back only on a refusal, a loss or a new term, and never below what is confirmed', async () => {
+    await forEveryStep((before, after, step) => {
       if (after.nextIndex >= before.nextIndex) return;
       assert.ok(after.nextIndex > after.matchIndex);
       const causes = ['reject', 'abandon', 'unreachable', 'newTerm', 'snapshot', 'accept'];
@@ -163,8 +165,8 @@ describe('every history of a follower’s progress', () => {
     });
   });
 
-  it('believes after a step back that the follower knows no commit index beyond it', () => {
-    forEveryStep((before, after, step) => {
+  it('believes after a step back that the follower knows no commit index beyond it', async () => {
+    await forEveryStep((before, after, step) => {
       if (step.verb === 'accept' || step.verb === 'snapshot') return;
       if (after.nextIndex >= before.nextIndex) return;
       assert.ok(after.sentCommitIndex < after.nextIndex);

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { describe, it } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../test/support/property-seed.ts';
 import { quorumIndex, quorumSize, type VoterSets, voteResult } from './quorum.ts';
 import type { LogIndex, ReplicaId } from './types.ts';
@@ -76,8 +76,8 @@ describe('quorum size', () => {
 });
 
 describe('quorum index', () => {
-  it('is the highest index that some quorum has stored entirely (simple and joint)', () => {
-    fc.assert(
+  it('is the highest index that some quorum has stored entirely (simple and joint)', async () => {
+    await fc.assert(
       fc.property(voterSets, fc.array(fc.nat(12), { minLength: 10 }), (sets, indexes) => {
         const matchIndexOf = (id: ReplicaId): LogIndex => indexes[id] ?? 0;
         const quorums = subsetsOf(everyVoter(sets)).filter((subset) => isQuorum(sets, subset));
@@ -89,8 +89,8 @@ describe('quorum index', () => {
     );
   });
 
-  it('does not depend on the order of voters, nor on which half is called outgoing', () => {
-    fc.assert(
+  it('does not depend on the order of voters, nor on which half is called outgoing', async () => {
+    await fc.assert(
       fc.property(voterSets, fc.array(fc.nat(12), { minLength: 10 }), (sets, indexes) => {
         const matchIndexOf = (id: ReplicaId): LogIndex => indexes[id] ?? 0;
         const { voters, votersOutgoing } = sets;
@@ -103,8 +103,8 @@ describe('quorum index', () => {
     );
   });
 
-  it('never moves back when a voter stores more', () => {
-    fc.assert(
+  it('never moves back when a voter stores more', async () => {
+    await fc.assert(
       fc.property(
         voterSets,
         fc.array(fc.nat(12), { minLength: 10, maxLength: 10 }),
@@ -128,8 +128,8 @@ describe('vote result', () => {
     return map;
   }
 
-  it('is won when those who granted are a quorum, lost when no answers can make them one (simple and joint)', () => {
-    fc.assert(
+  it('is won when those who granted are a quorum, lost when no answers can make them one (simple and joint)', async () => {
+    await fc.assert(
       fc.property(voterSets, votes, (sets, given) => {
         const granted = everyVoter(sets).filter((id) => given[id] === true);
         const possible = everyVoter(sets).filter((id) => given[id] !== false);
@@ -140,8 +140,8 @@ describe('vote result', () => {
     );
   });
 
-  it('never takes back a decision when more votes arrive', () => {
-    fc.assert(
+  it('never takes back a decision when more votes arrive', async () => {
+    await fc.assert(
       fc.property(voterSets, votes, fc.nat(9), fc.boolean(), (sets, given, id, vote) => {
         const before = voteResult(sets, votesMap(given));
         const later = given.with(id, given[id] ?? vote);
@@ -150,8 +150,8 @@ describe('vote result', () => {
     );
   });
 
-  it('ignores votes of replicas that are no voters', () => {
-    fc.assert(
+  it('ignores votes of replicas that are no voters', async () => {
+    await fc.assert(
       fc.property(voterSets, votes, (sets, given) => {
         const own = new Map([...votesMap(given)].filter(([id]) => everyVoter(sets).includes(id)));
         assert.equal(voteResult(sets, votesMap(given)), voteResult(sets, own));

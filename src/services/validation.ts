@@ -1,4 +1,5 @@
 // Checks the definition of a machine, for callers in JavaScript and for what types cannot say.
+// oxlint-disable typescript/no-deprecated -- This file implements the options of `apply`.
 
 import { invalidOption, type KommanderError } from '../base/errors.ts';
 import { aFlag, aName, type OptionTable, settingsOf, type TestRule } from '../base/option-table.ts';

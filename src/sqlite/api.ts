@@ -19,8 +19,7 @@ export type SqlInput = SqlValue | boolean;
 
 /** Values for `?`, which may follow an object with the values of named parameters. */
 export type SqlParameters =
-  | readonly SqlInput[]
-  | readonly [named: Readonly<Record<string, SqlInput>>, ...SqlInput[]];
+  readonly SqlInput[] | readonly [named: Readonly<Record<string, SqlInput>>, ...SqlInput[]];
 
 /** A row by the names of its columns. */
 export type SqlRow = Record<string, SqlValue>;

@@ -78,7 +78,7 @@ function placeholderOf(path: string, byteLength: number): number {
   try {
     removePathSync(path);
     const zeros = new Uint8Array(Math.min(byteLength, 1_048_576));
-    for (let restBytes = byteLength; restBytes > 0; )
+    for (let restBytes = byteLength; restBytes > 0;)
       restBytes -= writeSync(descriptor, zeros, 0, Math.min(restBytes, zeros.byteLength));
     return descriptor;
   } catch (error) {

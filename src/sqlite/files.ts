@@ -207,7 +207,7 @@ export async function* piecesOf(
 ): AsyncGenerator<Uint8Array> {
   const { size } = fstatSync(descriptor);
   const buffer = Buffer.allocUnsafeSlow(Math.min(pieceBytes, size));
-  for (let position = 0; position < size; ) {
+  for (let position = 0; position < size;) {
     const length = await disk.read(descriptor, buffer, position);
     if (length === 0) throw new Error('the file of the database has become shorter');
     position += length;

@@ -99,7 +99,7 @@ export class SqliteJournal implements JournalTable {
           WHERE position > ? AND position <= ?)
         GROUP BY kind, iif(kind = 'failed', position || ' ' || key, position / ${blockLength})`,
     );
-    for (let after = 0; ; ) {
+    for (let after = 0; ;) {
       const through = last.get(after)?.position as number | undefined;
       for (const row of sums.all(after, through ?? Number.MAX_SAFE_INTEGER)) {
         tally.count(row as object as JournalRecord, row.bytes as number);

@@ -37,7 +37,7 @@ export function* keyBatchesOf(reader: DatabaseSync, table: KeyedTable): Generato
   const nearestFirst = conditionsAfter(table)
     .map((condition, at) => ({ select: selectWhere(reader, table, condition), width: at + 1 }))
     .reverse();
-  for (let rows = first(rowsPerTurn, []); rows.length > 0; ) {
+  for (let rows = first(rowsPerTurn, []); rows.length > 0;) {
     yield keysOf(rows);
     const [, ...last] = rows.at(-1) as Row;
     rows = [];

@@ -87,7 +87,7 @@ export function writeLogAgain({ raw }: Connection, path: string, keptBytes: numb
     const { endOffset } = lastCommitIn(descriptor);
     shorten(descriptor, Math.max(keptBytes, endOffset));
     const chunk = new Uint8Array(Math.min(endOffset, 1_048_576));
-    for (let at = 0; at < endOffset; ) {
+    for (let at = 0; at < endOffset;) {
       const wantedCount = Math.min(chunk.byteLength, endOffset - at);
       const byteCount = readSync(descriptor, chunk, 0, wantedCount, at);
       assert(byteCount > 0, 'nobody shortens the log while it is locked');

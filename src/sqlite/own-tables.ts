@@ -360,7 +360,7 @@ export class OwnTables {
         return this.#firstTimer.timer?.failure ? undefined : this.#firstTimer.timer;
       },
       *all() {
-        for (let last: Timer | undefined; ; ) {
+        for (let last: Timer | undefined; ;) {
           const sql = `SELECT json FROM _kommander_timers WHERE (key, id) ${last ? '>' : '>='} (?, ?) ORDER BY key, id LIMIT ${timersPerPage}`;
           const rows = connection.prepareInternal(sql).all(last?.key ?? '', last?.id ?? '');
           const page: Timer[] = rows.map((row) => JSON.parse(row.json as string) as Timer);

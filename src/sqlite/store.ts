@@ -552,7 +552,7 @@ export class SqliteStore implements ServiceStore {
   }
 
   async #changeRange(change: open.RangeChange): Promise<void> {
-    for (let isDone = false; !isDone; ) {
+    for (let isDone = false; !isDone;) {
       const database = this.#file.created();
       isDone = await database.log.runExclusive(async () => {
         // The database was opened again while this change waited for its turn.

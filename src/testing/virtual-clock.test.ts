@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../test/support/property-seed.ts';
 import { virtualClock } from './virtual-clock.ts';
 
@@ -15,8 +15,8 @@ test('time stands still until it is moved', () => {
   assert.equal(clock.wallMs(), 1_002, 'the wall clock counts whole milliseconds');
 });
 
-test('timers fire in the order of their times, equal ones in the order in which they were set', () => {
-  fc.assert(
+test('timers fire in the order of their times, equal ones in the order in which they were set', async () => {
+  await fc.assert(
     fc.property(
       fc.array(fc.tuple(fc.nat(20), fc.boolean()), { maxLength: 100 }),
       fc.nat(25),

@@ -118,7 +118,7 @@ export function virtualClockWithTurns(
 
   /** The callbacks due up to and including `endMs`, each with time standing at its instant. */
   function* due(endMs: number): Generator<() => void> {
-    for (let count = 0; ; ) {
+    for (let count = 0; ;) {
       const callback = takeDue();
       if (callback !== undefined) {
         count += 1;

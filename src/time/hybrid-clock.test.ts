@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../test/support/property-seed.ts';
 import type { Clock, HybridClock, Timestamp } from '../ports/clock.ts';
 import { hybridClock } from './hybrid-clock.ts';
@@ -112,8 +112,8 @@ test('what a peer sends as a timestamp must be one', () => {
   assert.equal(hybrid.now(), timestampAt(startMs));
 });
 
-test('after a restart every timestamp is above the floor, also when the wall clock was set back', () => {
-  fc.assert(
+test('after a restart every timestamp is above the floor, also when the wall clock was set back', async () => {
+  await fc.assert(
     fc.property(fc.integer({ min: -5_000, max: 5_000 }), fc.nat(5_000), (jumpMs, calls) => {
       const clock = wallClock(startMs);
       const first = hybridClock({ clock, driftMsMax: 100 });
@@ -127,7 +127,7 @@ test('after a restart every timestamp is above the floor, also when the wall clo
   );
 });
 
-test('over any history of nodes, timestamps are unique per node, ascending, and greater than their causes', () => {
+test('over any history of nodes, timestamps are unique per node, ascending, and greater than their causes', async () => {
   const driftMsMax = 1_000;
   const nodeCount = 3;
   const steps = fc.array(
@@ -147,7 +147,7 @@ test('over any history of nodes, timestamps are unique per node, ascending, and 
     ),
     { maxLength: 200 },
   );
-  fc.assert(
+  await fc.assert(
     fc.property(steps, (history) => {
       const nodes = Array.from({ length: nodeCount }, () => openTestNode(driftMsMax));
       const sent: Timestamp[] = [];

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../test/support/property-seed.ts';
 import { hasMajority, nearestMedianMs } from './median-time.ts';
 import { steadyClock } from './steady-clock.ts';
@@ -52,9 +52,9 @@ test('a process that stands still between the readings of its two clocks has see
   assert.equal(steady.wallMs(), startMs + 5_000);
 });
 
-test('fewer than half of the clocks can neither move a right time nor keep a wrong one', () => {
+test('fewer than half of the clocks can neither move a right time nor keep a wrong one', async () => {
   const wrong = fc.array(fc.integer(), { maxLength: 4 });
-  fc.assert(
+  await fc.assert(
     fc.property(wrong, fc.integer({ min: 1, max: 2 }), fc.integer(), (walls, surplus, timeMs) => {
       const right = Array.from({ length: walls.length + surplus }, () => 0);
       const readings = [...walls, ...right].map((wallMs) => ({ wallMs, errorMs: 0 }));

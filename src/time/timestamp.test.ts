@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../test/support/property-seed.ts';
 import {
   formatTimestamp,
@@ -42,16 +42,16 @@ test('the text form is this, for ever', () => {
   assert.equal(parseTimestamp(golden.text), golden.timestamp);
 });
 
-test('the text round-trips', () => {
-  fc.assert(
+test('the text round-trips', async () => {
+  await fc.assert(
     fc.property(timestamps, (timestamp) => {
       assert.equal(parseTimestamp(formatTimestamp(timestamp)), timestamp);
     }),
   );
 });
 
-test('texts sort as the timestamps do', () => {
-  fc.assert(
+test('texts sort as the timestamps do', async () => {
+  await fc.assert(
     fc.property(timestamps, timestamps, (a, b) => {
       const order = Math.sign(a - b);
       const [textA, textB] = [formatTimestamp(a), formatTimestamp(b)];

@@ -5,7 +5,7 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { once } from 'node:events';
-import { createServer as createHttp2Server } from 'node:http2';
+import { createServer as createHttp2Server, type ServerHttp2Stream } from 'node:http2';
 import {
   type AddressInfo,
   connect as connectTcp,
@@ -394,7 +394,7 @@ async function openStalledServer() {
     sessions.add(session);
     session.on('error', () => {});
   });
-  server.on('stream', (stream) => {
+  server.on('stream', (stream: ServerHttp2Stream) => {
     stream.on('error', () => {});
     stream.respond({ ':status': 200, 'content-type': 'application/grpc' });
     stream.write(acceptedEvent({ clusterId: 'contract', nodeId: 'b', incarnation: 1 }, 2));
@@ -482,7 +482,7 @@ for (const [name, { answer, reason }] of Object.entries(strangers)) {
     const sessions = new Set<{ destroy(): void }>();
     server.on('session', (session) => sessions.add(session));
     server.on('sessionError', () => {});
-    server.on('stream', (stream) => {
+    server.on('stream', (stream: ServerHttp2Stream) => {
       stream.on('error', () => {});
       stream.respond({ ':status': 200, 'content-type': 'application/grpc' });
       stream.write(answer);

@@ -6,7 +6,11 @@ import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
-import { connect as connectHttp2, createServer as createHttp2Server } from 'node:http2';
+import {
+  connect as connectHttp2,
+  createServer as createHttp2Server,
+  type ServerHttp2Stream,
+} from 'node:http2';
 import { request as requestHttps } from 'node:https';
 import { type AddressInfo, connect as connectTcp, createServer, type Socket } from 'node:net';
 import path from 'node:path';
@@ -438,7 +442,7 @@ async function openLine(target: string) {
 
 test('a refusal without a proof does not stop a node', async () => {
   const liar = createHttp2Server();
-  liar.on('stream', (stream) => {
+  liar.on('stream', (stream: ServerHttp2Stream) => {
     stream.on('error', () => {}); // our node hangs up
     stream.respond({ ':status': 200, 'content-type': 'application/grpc' });
     const details = { nodeId: 'a' };

@@ -11,7 +11,7 @@ import { inDirectory } from '../../test/support/sqlite-files.ts';
 import { segmentWal } from './segment.ts';
 
 const root = join(import.meta.dirname, '..', '..');
-const oldestNode = join(root, 'node_modules', 'node-22', 'bin', 'node');
+const oldestNode = join(root, 'node_modules', 'node-oldest', 'bin', 'node');
 
 const program = `
   import { open } from 'node:fs/promises';

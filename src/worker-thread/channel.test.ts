@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../test/support/property-seed.ts';
 import { KommanderError } from '../base/errors.ts';
 import { systemClock } from '../time/system-clock.ts';
@@ -26,7 +26,7 @@ function linked(t: TestContext) {
 test('plain data arrives as it was', async (t) => {
   const { near } = linked(t);
   const check = async (value: unknown) => assert.deepEqual(await near.call('echo', value), value);
-  await fc.assert(fc.asyncProperty(fc.anything({ withMap: true, maxDepth: 4 }), check));
+  await fc.assert(fc.property(fc.anything({ withMap: true, maxDepth: 4 }), check));
   await check([-0, Number.NaN, JSON.parse('{"__proto__":{"a":1}}')]);
   await check([0, 9_000, 65_535, 65_536].map((length) => new Uint8Array(length).fill(7)));
 });

@@ -220,7 +220,7 @@ export class Channel<LocalHandlers, Remote extends Record<keyof Remote, Handler>
   readonly #receive = (parcel: CountedParcel): void => {
     const { port, own } = this.#end;
     Atomics.sub(own, counters.unreadKib, parcel.callKib);
-    for (const messages = new Unpacker(parcel); !messages.isDone; )
+    for (const messages = new Unpacker(parcel); !messages.isDone;)
       this.#handle(messages.next() as number, messages.next(), messages.next() as never);
     this.#turnBytes += parcel.byteLength;
     if (this.#turnBytes < turnBytesMax) return;

@@ -286,7 +286,9 @@ test('a wide bundle stays within its block and its bound, and a settled pass is 
   ] as const) {
     mergeLimits.bytesMax = bytesMax;
     let callCount = 0;
-    const counted = memoryStore(() => void callCount++, new Map(store.objects));
+    const counted = memoryStore(() => {
+      callCount += 1;
+    }, new Map(store.objects));
     const merging = mergingOf(objectsOf(script, counted));
     await mergeAll(script, merging, head);
     callCount = 0;

@@ -11,7 +11,7 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import process from 'node:process';
 import { after, before, type TestContext, test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { exportSilence } from '../../src/cli/commands/sql-export.ts';
 import { incompleteMarker } from '../../src/cli/export/table-file.ts';
 import { command, defineMachine } from '../../src/index.ts';
@@ -103,7 +103,9 @@ async function paused(body: object, token = portTokens.full) {
     body: JSON.stringify(body),
   };
   const answer = await fetch(`${cluster.url('a')}/v1/sql/export`, init);
-  const pieces = (answer.body as ReadableStream<Uint8Array>).pipeThrough(new TextDecoderStream());
+  const pieces = (answer.body as ReadableStream<Uint8Array<ArrayBuffer>>).pipeThrough(
+    new TextDecoderStream(),
+  );
   let text = '';
   for await (const piece of pieces.values({ preventCancel: true })) {
     text += piece;
@@ -159,7 +161,9 @@ for (const format of ['csv', 'jsonl']) {
     const any = fc.oneof(texts, integers, reals, ...(format === 'csv' ? [blobs] : []));
     const numbers = fc.oneof(integers, reals);
     const kinds: fc.Arbitrary<unknown>[] = [integers, reals, texts, blobs, numbers, any, any];
-    const rows = fc.sample(fc.tuple(...kinds.map((kind) => fc.option(kind))), 1_000);
+    const rows = await fc.sample(fc.tuple(...kinds.map((kind) => fc.option(kind))), {
+      numRuns: 1_000,
+    });
     await service().run(
       'DELETE FROM one; DELETE FROM two; DELETE FROM single; DELETE FROM single2',
     );

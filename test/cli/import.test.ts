@@ -286,7 +286,9 @@ test('rows that lack different columns share a batch, and each gets its own defa
     return typeof kind === 'string' ? kind : kind(at);
   });
   let batchCount = 0;
-  const counting = await proxy(t, () => void batchCount++);
+  const counting = await proxy(t, () => {
+    batchCount += 1;
+  });
   assert.equal(
     (await run(await companyFile(t, 'items', ['{"id":7}', ...lines]), counting)).code,
     0,

@@ -45,7 +45,7 @@ test('each deprecated field, method or overload names a successor that is declar
 });
 
 test('an editor marks what is deprecated, and none of its successors (slow)', async () => {
-  const { API } = await import('typescript/unstable/sync');
+  const { API } = await import('typescript/sync');
   const oldNames = [...new Set(deprecated.map(({ name }) => name))];
   const old = `
     import type { ${oldNames.join()} } from 'kommander';
@@ -72,7 +72,7 @@ test('an editor marks what is deprecated, and none of its successors (slow)', as
     const api = new API({ cwd: directory });
     try {
       const openProjects = [path.join(directory, 'tsconfig.json')];
-      const { program } = api.updateSnapshot({ openProjects }).getProjects()[0] ?? assert.fail();
+      const { program } = api.createSnapshot({ openProjects }).getProjects()[0] ?? assert.fail();
       const markedIn = (name: keyof typeof files): string[] => {
         const file = path.join(directory, name);
         assert.deepEqual(program.getSemanticDiagnostics(file), []);

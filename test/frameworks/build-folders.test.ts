@@ -89,7 +89,9 @@ test('data in a build folder opens with a warning, and without one once it is mo
       data: at(`${folder}/data`),
       stateDirectory: at(`${folder}/tables`),
       machines: { shop },
-      logger: ({ name }) => void (name === 'data-in-build-folder' && warningCount++),
+      logger: ({ name }) => {
+        if (name === 'data-in-build-folder') warningCount++;
+      },
     });
     return [await node.service(shop).add(), warningCount];
   }

@@ -42,7 +42,7 @@ function outcomesOf(seed: number): string[] {
       usageOf(release).statements.join('; '),
     );
     releases.set(build, release);
-    for (let unused = ''; ; ) {
+    for (let unused = ''; ;) {
       const refusal = isEarly
         ? history.migrate({ migrations, keys: [], build, unused })
         : history.deploy(builds.image(build), unused);

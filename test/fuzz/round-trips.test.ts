@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../support/property-seed.ts';
 import { formatEndpoint, parseEndpoint } from '../../src/base/endpoint.ts';
 import {
@@ -82,8 +82,8 @@ function goesAround<Value>(
   write: (value: Value) => Uint8Array,
   read: (written: Uint8Array) => unknown,
 ): void {
-  test(`${name} goes around`, () => {
-    fc.assert(
+  test(`${name} goes around`, async () => {
+    await fc.assert(
       fc.property(values, (value) => {
         // A copy: what was written may be a view into something larger.
         const again = read(new Uint8Array(write(value)));

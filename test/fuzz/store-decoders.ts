@@ -149,7 +149,7 @@ const sealedSegment = joined(segment, footer, trailer);
 function sealSegment(bytes: Uint8Array): Uint8Array {
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   let previousCrc = 0;
-  for (let at = 0; at + 40 <= bytes.byteLength; ) {
+  for (let at = 0; at + 40 <= bytes.byteLength;) {
     const bodyBytes = view.getUint32(at + 12, true);
     const isRun = bytes[at + 5] === StreamKind.run;
     const end = at + 40 + (isRun ? Math.min(bodyBytes, runHeaderBytes) : bodyBytes);
@@ -219,7 +219,7 @@ function rowBytes(rows: readonly RocksDbRow[]): Uint8Array {
 /** As far as the bytes are whole rows, in the order in which the store would give them. */
 function rowsOf(bytes: Uint8Array): RocksDbRow[] {
   const rows = new Map<string, RocksDbRow>();
-  for (let at = 0; at < bytes.byteLength; ) {
+  for (let at = 0; at < bytes.byteLength;) {
     const keyEnd = at + 1 + (bytes[at] as number);
     const valueEnd = keyEnd + 2 + (bytes[keyEnd] ?? 0) + (bytes[keyEnd + 1] ?? 0) * 0x100;
     if (valueEnd > bytes.byteLength) break;

@@ -135,7 +135,7 @@ async function flipPayload(path: string, partitionId: number, index: number): Pr
     const bytes = await readFile(file);
     const number = Number.parseInt(name, 10);
     let end = 0;
-    for (let offset = 0; ; ) {
+    for (let offset = 0; ;) {
       const record = tryReadRecord(bytes, offset, number);
       if (record === undefined) break;
       const { kind, bodyOffset, bodyBytes } = record;

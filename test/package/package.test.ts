@@ -22,9 +22,9 @@ import { complaintsOfCompiler, linksOf, read, root } from '../support/pages.ts';
 
 const execute = promisify(execFile);
 
-const oldestNode = path.join(root, 'node_modules/node-22/bin/node');
+const oldestNode = path.join(root, 'node_modules/node-oldest/bin/node');
 const onOldestNode = {
-  skip: !existsSync(oldestNode) && 'the package node-22 has no program: npm ran no scripts',
+  skip: !existsSync(oldestNode) && 'the package node-oldest has no program: npm ran no scripts',
 };
 
 const { log, service } = await readmeExamples();

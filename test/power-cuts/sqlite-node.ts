@@ -55,7 +55,10 @@ async function answer(call: Call): Promise<unknown> {
   const service = node.service(counters);
   if (call.kind === 'check') return service.torn();
   if (call.kind === 'verify') return (await node.verify()).outcome;
-  if (call.kind !== 'write') return void (await node.checkpoint(1));
+  if (call.kind !== 'write') {
+    await node.checkpoint(1);
+    return;
+  }
   const { writer, sequence } = call.write;
   return service.add(call.write, { idempotencyKey: `${writer}-${sequence}`, timeoutMs: 2_500 });
 }

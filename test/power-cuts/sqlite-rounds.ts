@@ -121,7 +121,7 @@ async function playRound(run: Run, random: Random): Promise<string> {
 /** One more write follows the end, which shows that the last acknowledged one is still there. */
 async function write(run: Run, at: number, seed: number, signal: AbortSignal): Promise<void> {
   const random = seededRandom(seed);
-  for (let isLast = false; !isLast && run.problems.length === 0; ) {
+  for (let isLast = false; !isLast && run.problems.length === 0;) {
     isLast = signal.aborted;
     const sequence = (run.counts[at] as number) + 1;
     const given = { writer: `w${at}`, sequence, bytes: random.below(60_000) };

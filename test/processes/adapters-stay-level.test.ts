@@ -117,7 +117,10 @@ async function relayTo(t: TestContext, port: number) {
   const cut = (): void => {
     for (const socket of sockets) socket.destroy();
   };
-  t.after(() => void [server.close(), cut()]);
+  t.after(() => {
+    server.close();
+    cut();
+  });
   return { endpoint: `127.0.0.1:${(server.address() as AddressInfo).port}`, cut };
 }
 
@@ -139,9 +142,16 @@ async function polled(discovery: Discovery, interrupt?: () => unknown): Promise<
     ...systemClock,
     setTimer(delayMs, callback) {
       const timers = delayMs < 30_000 ? pauses : timeouts;
-      const fire = (): void => void (timers.delete(fire) && callback());
+      const fire = (): void => {
+        if (timers.delete(fire)) callback();
+      };
       timers.add(fire);
-      return { cancel: () => void [timers.delete(fire), onCancel()] };
+      return {
+        cancel: () => {
+          timers.delete(fire);
+          onCancel();
+        },
+      };
     },
   };
   let hasReported = false;

@@ -77,7 +77,7 @@ test('keys, watches and the commands of operators take no notice of the partitio
   for await (const { key } of client.list({ prefix: 'k/' })) listed.push(key);
   assert.equal(listed.length, 3);
   const watch = client.watch({ prefix: 'k/', list: true });
-  for (let count = 0; count < 3; ) count += (await watch.next()).value?.type === 'put' ? 1 : 0;
+  for (let count = 0; count < 3;) count += (await watch.next()).value?.type === 'put' ? 1 : 0;
   await watch.return();
   const run = (line: string) => runCommand(line.split(' '), { KOMMANDER_URL: url });
   assert.match((await run('partitions list')).stdout, /^3 +\(recipes\) +- +- +a /m);

@@ -221,7 +221,7 @@ for (const [name, change] of Object.entries(changes))
     for (const [number, name] of names.entries()) {
       const { free, released } = (await drive(at(cluster, 'c').show(name))) as Show;
       assert.deepEqual([free, released.length], [3, 1]);
-      const lateMs = (released[0] as number) - (dueTimes[number] as number);
+      const lateMs: number = (released[0] as number) - (dueTimes[number] as number);
       assert.ok(lateMs >= 0 && lateMs <= 20, `${lateMs} ms late`);
     }
     for (const { partitionId } of cluster.node('a').partitionMap().partitions)

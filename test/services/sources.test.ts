@@ -136,7 +136,10 @@ function caught(draw: () => unknown): void {
 test('a random function of crypto fails the command, which writes nothing, even if it catches that', () => {
   for (const draw of draws)
     for (const call of [draw, () => caught(draw), () => [caught(draw), assert.fail('other')]]) {
-      const replica = scripted(({ marks }) => void [marks.push(1), call()]);
+      const replica = scripted(({ marks }) => {
+        marks.push(1);
+        call();
+      });
       assert.throws(replica.run, refusal, String(draw));
       assert.deepEqual(replica.marks(), []);
       draw();

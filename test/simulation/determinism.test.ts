@@ -93,7 +93,7 @@ test('recording changes nothing about a run', async () => {
 
 test('every supported version of Node.js gives the same events', async () => {
   const digests = new Map<string, string>();
-  for (const folder of ['node', 'node-22']) {
+  for (const folder of ['node', 'node-oldest']) {
     const node = path.join(root, 'node_modules', folder, 'bin/node');
     assert.ok(existsSync(node), `${folder} is among the packages`);
     const digest = await digestAlone(node, 8, 'quick');

@@ -91,7 +91,14 @@ test('a failed check, an error and an actor that never returns are violations (s
   const cases: [Model['begin'], RegExp][] = [
     [(run) => ({ finish: () => run.check(false, 'A rule', () => 'planted') }), /A rule\s+planted/],
     [() => ({ actor: fail }), /planted/],
-    [() => ({ client: async (client) => void (await client.call(fail)) }), /planted/],
+    [
+      () => ({
+        client: async (client) => {
+          await client.call(fail);
+        },
+      }),
+      /planted/,
+    ],
     [() => ({ actor: ({ end }) => end }), /an actor .* still waits/],
   ];
   for (const [begin, expected] of cases) assert.match((await reportOf(begin)) ?? '', expected);

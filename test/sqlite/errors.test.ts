@@ -262,9 +262,9 @@ test('a transaction that awaits fails its command, and leaves no rejection', asy
   const insert = (db: Database): unknown => db.run('INSERT INTO t VALUES (1)');
   const mistakes: ((db: Database) => unknown)[] = [
     (db) =>
-      drizzle(drizzleClient(db)).transaction(
-        async (part) => void (await part.insert(table).values({})),
-      ),
+      drizzle(drizzleClient(db)).transaction(async (part) => {
+        await part.insert(table).values({});
+      }),
     (db) => db.transaction(async () => [await Promise.resolve(insert(db)), insert(db)]),
     (db) => db.transaction(async () => [insert(db), insert(db)]),
   ];

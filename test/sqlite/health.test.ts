@@ -510,7 +510,9 @@ for (const worker of [false, true])
       database.exec('PRAGMA auto_vacuum = NONE; VACUUM');
       database.close();
     };
-    await using(async (service) => void (await service.add(4_000)));
+    await using(async (service) => {
+      await service.add(4_000);
+    });
     asOf030();
     await using(async (service) => {
       await service.drop(2_000);

@@ -33,7 +33,9 @@ test('the tally is counted in several turns, and not used if the journal has cha
   const { own, reopened } = filled(t);
   const journal = reopened();
   let turnCount = 0;
-  await journal.prepareTally(async () => void turnCount++);
+  await journal.prepareTally(async () => {
+    turnCount += 1;
+  });
   assert.deepEqual([turnCount, journal.tally], [2, own.journal.tally]);
 
   const changed = reopened();

@@ -1,6 +1,6 @@
 // Random frames with every kind of item and message, for property tests.
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import './property-seed.ts';
 import { type ErrorCode, errorCatalogue } from '../../src/base/errors.ts';
 import { layOutRun } from '../../src/ports/run.ts';

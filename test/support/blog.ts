@@ -68,7 +68,9 @@ export async function blogIn(directory: string): Promise<Blog> {
       nodes.set(nodeId, node);
       await node.until(`${nodeId} is ready`, () => isReady(operators[nodeId]), 100);
     },
-    stop: async (nodeId, signal) => void (await nodes.get(nodeId)?.end(signal)),
+    stop: async (nodeId, signal) => {
+      await nodes.get(nodeId)?.end(signal);
+    },
     background: (words) => run([commandFile, ...words]),
     async kommander(...words) {
       const command = run([commandFile, ...words]);

@@ -377,7 +377,7 @@ export function work(cluster: CoreCluster, id: ReplicaId): boolean {
   const isAsync = replica.state.config.asyncStorageWrites;
   if (replica.isDiskStalled && !isAsync) return false;
   let isBusy = false;
-  for (let hasMore = true; hasMore; ) {
+  for (let hasMore = true; hasMore;) {
     hasMore = turn(cluster, id);
     hasMore = (!replica.isDiskStalled && workDisk(cluster, id)) || hasMore;
     hasMore = workApply(cluster, id) || hasMore;

@@ -26,7 +26,10 @@ export function faultyLinks(): FaultyLinks {
       const { hostname: host, port } = new URL(`tcp://${target}`);
       const server = createServer({ noDelay: true }, (caller) => {
         const called = connect({ host, port: Number(port), noDelay: true });
-        const close = (): void => void [caller.destroy(), called.destroy()];
+        const close = (): void => {
+          caller.destroy();
+          called.destroy();
+        };
         for (const end of [caller, called]) end.on('error', close);
         carry(links, caller, called).then(close, close);
         carry(links, called, caller).then(close, close);

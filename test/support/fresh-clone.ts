@@ -27,7 +27,7 @@ export function* freshCloneProblems(
     },
     'npm start installs neither tools nor a Node.js, and says what it does'() {
       assert.match(start(nodes.supported), /installing .* compiling /s);
-      assert.deepEqual(['node', 'node-22', '@biomejs', '.cache'].filter(has), []);
+      assert.deepEqual(['node', 'node-oldest', '@biomejs', '.cache'].filter(has), []);
     },
     'npm start downloads a Node.js if that of the system is too old, and only once'() {
       assert.match(start(nodes.old), /downloading/);
@@ -35,7 +35,7 @@ export function* freshCloneProblems(
     },
     'npm test works after npm start, and the reverse'() {
       test(nodes.old, 'time');
-      assert.deepEqual(['node/bin/node', 'node-22/bin/node', '.cache'].map(has), [
+      assert.deepEqual(['node/bin/node', 'node-oldest/bin/node', '.cache'].map(has), [
         true,
         true,
         false,

@@ -2,7 +2,7 @@
 // them again. A failing property prints its seed and path. Loaded by `scripts/test-runner.mjs` with
 // --import, and by each file of properties, so that `node --test FILE` has the same seed.
 
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { testSeed } from './test-size.ts';
 
 fc.configureGlobal({ ...fc.readConfigureGlobal(), seed: testSeed });

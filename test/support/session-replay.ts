@@ -323,7 +323,7 @@ async function openPeer(acceptance: string): Promise<PlayedPeer> {
   const streams = new Map<string, ServerHttp2Stream>();
   const server = createServer();
   server.on('session', (session) => session.on('error', () => {}));
-  server.on('stream', (stream, headers) => {
+  server.on('stream', (stream: ServerHttp2Stream, headers) => {
     stream.on('error', () => {});
     const greeting = greetingOf(headers);
     greetings.push(greeting);

@@ -12,7 +12,7 @@ export function virtualFetch(
 ): typeof fetch {
   return (url, init) =>
     new Promise((resolve, reject) => {
-      const host = hosts[Number(new URL(url).port) - 1];
+      const host = hosts[Number(new URL(url instanceof Request ? url.url : url).port) - 1];
       const { loop, node } = must(host, 'the URL is that of a node');
       const signal = must(init?.signal ?? undefined, 'the client can abort its requests');
       const back = (work: () => void): void =>

@@ -38,8 +38,9 @@ test('an exception after a TLS handshake ends one connection, at either port (sl
     data: temporaryDirectory(t),
     security: { mode: 'mtls', ...filesOf('a') },
     http: { listen: `127.0.0.1:${httpPort}`, tls: { certificateFile, keyFile } },
-    logger: ({ name, fields }) =>
-      void (name === 'handler-failed' && failures.push(String(fields.error))),
+    logger: ({ name, fields }) => {
+      if (name === 'handler-failed') failures.push(String(fields.error));
+    },
   });
   const client = filesOf('client');
   const [ca, cert, key] = [client.caFile, client.certificateFile, client.keyFile].map((file) =>

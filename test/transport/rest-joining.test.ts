@@ -53,26 +53,29 @@ async function longLink(t: TestContext, takesBatches: boolean, options?: Network
   const arrivals: { readonly item: FrameItem; readonly atMs: number }[] = [];
   const sizes: number[] = [];
   let session: Http2Session | undefined;
-  const server = createServer().on('stream', (stream, { ':path': path = '' }) => {
-    stream.on('error', () => {}); // the node closes with unanswered requests
-    const take = (body: Uint8Array): void => {
-      const accepted = { clusterId: 'contract', nodeId: 'b', incarnation: 1, protocolVersion: 2 };
-      if (path === handshakeRoute)
-        return answerJson(
-          stream,
-          200,
-          encodeAnswer({ accepted, takesBatches: takesBatches || undefined }),
-        );
-      session = stream.session;
-      sizes.push(body.byteLength);
-      const frames =
-        takesBatches && path === batchRoute ? decodeBatch(body) : [decodeItems(path, body)];
-      for (const item of frames.flatMap(({ items }) => items))
-        arrivals.push({ item, atMs: time.monotonicMs() });
-      time.setTimer(roundTripMs, () => stream.respond({ ':status': 204 }, { endStream: true }));
-    };
-    readWholeBody(stream, () => true, take);
-  });
+  const server = createServer().on(
+    'stream',
+    (stream: ServerHttp2Stream, { ':path': path = '' }) => {
+      stream.on('error', () => {}); // the node closes with unanswered requests
+      const take = (body: Uint8Array): void => {
+        const accepted = { clusterId: 'contract', nodeId: 'b', incarnation: 1, protocolVersion: 2 };
+        if (path === handshakeRoute)
+          return answerJson(
+            stream,
+            200,
+            encodeAnswer({ accepted, takesBatches: takesBatches || undefined }),
+          );
+        session = stream.session;
+        sizes.push(body.byteLength);
+        const frames =
+          takesBatches && path === batchRoute ? decodeBatch(body) : [decodeItems(path, body)];
+        for (const item of frames.flatMap(({ items }) => items))
+          arrivals.push({ item, atMs: time.monotonicMs() });
+        time.setTimer(roundTripMs, () => stream.respond({ ':status': 204 }, { endStream: true }));
+      };
+      readWholeBody(stream, () => true, take);
+    },
+  );
   await once(server.listen(0, '127.0.0.1'), 'listening');
   const bench = transportBench({
     make: () => restTransport({ seed: 1, keepAliveMs: 60_000, ...options }),
@@ -208,7 +211,7 @@ for (const [what, isRefusal, answer] of [
   test(`batches ${isRefusal ? 'end' : 'go on'} after ${what} (slow)`, async (t) => {
     let [batchCount, laterCount] = [0, 0];
     let first: Http2Session | undefined;
-    const server = createServer().on('stream', (stream, { ':path': path }) => {
+    const server = createServer().on('stream', (stream: ServerHttp2Stream, { ':path': path }) => {
       stream.on('error', () => {}).resume();
       const accepted = { clusterId: 'contract', nodeId: 'b', incarnation: 1, protocolVersion: 2 };
       if (path === handshakeRoute)

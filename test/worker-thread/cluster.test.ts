@@ -110,7 +110,7 @@ test('a reader gets the index of the state that it sees, while entries are being
   const writers = Array.from({ length: 4 }, async () => {
     for (let round = 0; round < 20; round++) await partition.replicate('index');
   });
-  for (let count = 0; count < 81; ) {
+  for (let count = 0; count < 81;) {
     const seen = await partition.read((state, index) => [state.get('index') ?? 0, index] as const, {
       consistency: 'local',
     });

@@ -22,7 +22,9 @@ test('a replica in a worker thread takes the state of the majority', async (t) =
     nodes.open(nodeId, {
       worker: nodeId === 'c',
       stateMachine: nodeId === 'c' ? faulty : sound,
-      logger: ({ name }) => void (name === 'replica-rebuilt' && rebuilt.resolve()),
+      logger: ({ name }) => {
+        if (name === 'replica-rebuilt') rebuilt.resolve();
+      },
     }),
   );
   const [a, c] = [nodes.node('a'), nodes.node('c')];

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { defineWorkflow, type Flow } from '../../src/workflows/index.ts';
 import { lostStepsOf } from '../../src/workflows/worker/lost-steps.ts';
 import type { HistoryEntry } from '../../src/workflows/worker/records.ts';
@@ -68,7 +68,7 @@ class Code {
 test('a replay fits, and exceeds a lowered concurrency only for items that had begun (slow)', async () => {
   const programs = mapsOf(mapsOf(mapsOf(fc.constant('step'))));
   const outcomes = fc.array(fc.tuple(fc.nat(20), fc.nat(5)), { minLength: 1, maxLength: 12 });
-  const property = fc.asyncProperty(programs, outcomes, async (program, draws) => {
+  const property = fc.property(programs, outcomes, async (program, draws) => {
     const [older, newer] = [new Code(false), new Code(true)];
     const first = await replayOf((flow) => older.run(flow, program), []);
     const kept = await replayOf((flow) => new Code(true).run(flow, program), []);

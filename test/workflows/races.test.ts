@@ -58,7 +58,8 @@ const wraps: Record<string, Wrap> = {
   },
   'a function that makes a promise of its own': async (begin) => {
     const gate = Promise.withResolvers<void>();
-    gate.resolve(void (await begin()));
+    await begin();
+    gate.resolve();
   },
   'a function with a race of its own': async (begin) =>
     await Promise.race([begin(), new Promise(() => {})]),

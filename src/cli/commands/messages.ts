@@ -98,7 +98,7 @@ async function* failedUntil(
   startMs: number,
 ): AsyncIterable<FailedMessagesJson['messages'][number]> {
   const seen = new Set<string>();
-  for (let untilMs: number | undefined; ; ) {
+  for (let untilMs: number | undefined; ;) {
     const { messages } = await post<FailedMessagesJson>(command, 'failed', {
       service,
       limit: 1_000,

@@ -279,7 +279,7 @@ async function printFailed(name: string, _: object, command: Command): Promise<v
   const queue = await queueOf(command, name);
   // The output may go to a program such as `head`, which closes the pipe early.
   exitOnClosedPipe();
-  for (let offset = 0; ; ) {
+  for (let offset = 0; ;) {
     const jobs = await queue.failed({ offset, limit: 1_000 });
     if (jobs.length === 0) return;
     print(jobs.map(jsonLine).join(''));

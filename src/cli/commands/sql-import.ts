@@ -48,7 +48,7 @@ export async function importRows(command: Command, options: Import): Promise<voi
   const counts: Counts = { rowCount: undefined, doneCount: 0, writtenCount: 0 };
   const source = await openSource(options.path, options);
   try {
-    for (let stalledCount = 0; counts.doneCount !== counts.rowCount; ) {
+    for (let stalledCount = 0; counts.doneCount !== counts.rowCount;) {
       const { doneCount } = counts;
       await importRest(command, source, { requested: options, counts }).catch((error: unknown) => {
         if (!isKommanderError(error)) throw error;

@@ -43,7 +43,7 @@ export async function writeRows(
     throw notConfirmed(`the statement would now ${verb} ${rowsIn(parts)}, not ${expected}`);
   const changed: Wire<PlanPart>[] = [];
   let remainingParts = parts;
-  for (let planCount = 1; remainingParts.length > 0; ) {
+  for (let planCount = 1; remainingParts.length > 0;) {
     const [part, ...later] = remainingParts as [Wire<PlanPart>, ...Wire<PlanPart>[]];
     try {
       const body = { service: statement.service, ...part };

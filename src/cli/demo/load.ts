@@ -192,7 +192,7 @@ export function startLoad(options: {
   async function watchGaps(probe: KeyLedger, isOver: () => boolean): Promise<number> {
     let longestMs = 0;
     // The last write begins after the change.
-    for (let isLast = false; isRunning && !isLast; ) {
+    for (let isLast = false; isRunning && !isLast;) {
       isLast = isOver();
       longestMs = Math.max(longestMs, await writeUntilAcknowledged(probe));
     }

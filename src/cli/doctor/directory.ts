@@ -122,7 +122,7 @@ export async function checkSync(
   try {
     const file = await open(path, 'wx', 0o600);
     try {
-      for (let totalMs = 0; timesMs.length < syncCountMax && totalMs < syncingMsMax; ) {
+      for (let totalMs = 0; timesMs.length < syncCountMax && totalMs < syncingMsMax;) {
         await file.write(Buffer.alloc(4_096, 'kommander'));
         const beganMs = clock.monotonicMs();
         await file.datasync();

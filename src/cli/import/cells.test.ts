@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { Readable } from 'node:stream';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { isKommanderError } from '../../base/errors.ts';
 import type { ColumnShape, TableShape } from '../../http/operators/services/imports.ts';
 import type { SqlCell } from '../../http/operators/services/sql.ts';
@@ -319,7 +319,7 @@ test('every text and value of an export is imported as it was', async () => {
     const [id, price, picture] = others;
     assert.deepEqual(await rowsIn(file, { pieceBytes: 64 }), [{ name, other, id, price, picture }]);
   };
-  await fc.assert(fc.asyncProperty(fc.constantFrom('csv', 'jsonl'), texts, texts, roundTrip), {
+  await fc.assert(fc.property(fc.constantFrom('csv', 'jsonl'), texts, texts, roundTrip), {
     examples: [
       ['csv', "'=1", '\\u001b'],
       ['csv', '\\\u001b', '\r'],
@@ -340,7 +340,7 @@ test('any bytes give rows, or an error that names a line', async () => {
     });
   };
   await fc.assert(
-    fc.asyncProperty(
+    fc.property(
       fc.constantFrom('', 'id,name\n', 'id\tname\n', '{"name":'),
       files,
       fc.boolean(),

@@ -305,7 +305,7 @@ export function newRouteError(target: Target, error: unknown): unknown {
 /** All pages of `GET /v1/partitions`, with the version and the changes of the last one. */
 export async function fetchPartitions(target: Target): Promise<Wire<PartitionsJson>> {
   const partitions: Wire<PartitionsJson>['partitions'][number][] = [];
-  for (let from = 0; ; ) {
+  for (let from = 0; ;) {
     const page = await callRoute<PartitionsJson>(target, `/v1/partitions?from=${from}`);
     partitions.push(...page.partitions);
     const next = page.nextPartition ?? 0;

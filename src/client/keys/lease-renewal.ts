@@ -79,7 +79,7 @@ async function keepRenewing(held: HeldLease): Promise<void> {
   let cause: unknown;
   const giveUp = (): void =>
     stopController.abort(leaseLost('no renewal has succeeded in time', cause));
-  for (let failureCount = 0; !signal.aborted; ) {
+  for (let failureCount = 0; !signal.aborted;) {
     const cancel = alarm(restMs(), undefined, giveUp);
     await (failureCount === 0
       ? sleep(Math.max(0, renewalShare * ttlMs - held.ageMs()), signal)

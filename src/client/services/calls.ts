@@ -46,8 +46,7 @@ export interface ServiceCall {
  * The decoded result of a call. An error here is the service's final answer, and is not retried.
  */
 export type FinalResult =
-  | { readonly value: unknown; readonly error?: undefined }
-  | { readonly error: KommanderError };
+  { readonly value: unknown; readonly error?: undefined } | { readonly error: KommanderError };
 
 export type OperationOptions = Omit<ServiceOperation, 'op' | 'service' | 'name' | 'input'>;
 

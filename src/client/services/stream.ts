@@ -150,7 +150,7 @@ export class ClientStream {
     // A browser may keep a dead connection open after it has lost its network, so it is ended here.
     const stopListening = tab.onOffline(() => this.#connection?.stopController.abort());
     const stopWaking = tab.onOnline(() => this.#pauseController.abort());
-    for (let failedCount = 0; this.#readers.size > 0; ) {
+    for (let failedCount = 0; this.#readers.size > 0;) {
       await new Promise<void>(afterTurn);
       const ageMs = stopwatch();
       const connection = newConnection();

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../../test/support/property-seed.ts';
 import { testSeed } from '../../../test/support/test-size.ts';
 import {
@@ -37,9 +37,9 @@ test('version 1 keeps its bytes', () => {
   assert.equal(hex(goodbye), `${before}01${behind}${signature}`);
 });
 
-test('what one side says the other side reads, signed or not (slow)', () => {
+test('what one side says the other side reads, signed or not (slow)', async () => {
   const name = fc.stringMatching(/^[A-Za-z0-9._-]{1,64}$/);
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.record({
         kind: fc.constantFrom<Announcement['kind']>('here', 'goodbye'),
@@ -128,10 +128,10 @@ test('while secrets change both are believed, and the first one signs', () => {
   );
 });
 
-test('no bytes whatever make the reader throw', () => {
+test('no bytes whatever make the reader throw', async () => {
   const groups = [open, signed];
   const valid = groups.map((group) => encodeAnnouncement(group, here));
-  fc.assert(
+  await fc.assert(
     fc.property(
       fc.constantFrom(...groups),
       fc.constantFrom(...valid),

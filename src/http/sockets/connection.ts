@@ -237,7 +237,7 @@ export class SocketConnection {
     if (!signal.aborted) this.#send(['head', id, status, headers]);
     try {
       for await (const piece of pieces) {
-        for (let at = 0; at < piece.length && !signal.aborted; ) {
+        for (let at = 0; at < piece.length && !signal.aborted;) {
           if (request.creditBytes === 0 || this.#socket.writableNeedDrain) {
             await untilWritable(request);
             continue;

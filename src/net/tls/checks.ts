@@ -281,7 +281,7 @@ function refusal(kind: CertificateProblem['kind'], text: string): CertificateVer
 /** The chain ends at a root, which Node.js makes its own issuer. */
 function chainOf(presented: DetailedPeerCertificate): Chain {
   const chain: [X509Certificate, ...X509Certificate[]] = [new X509Certificate(presented.raw)];
-  for (let last = presented; chain.length < checkLimits.chainLengthMax; ) {
+  for (let last = presented; chain.length < checkLimits.chainLengthMax;) {
     const signer: DetailedPeerCertificate | undefined = last.issuerCertificate;
     if (signer === undefined || signer === last) break;
     chain.push(new X509Certificate(signer.raw));

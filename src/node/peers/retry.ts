@@ -66,7 +66,7 @@ export async function retry<Result, Policy extends RetryPolicy>(
 ): Promise<Result> {
   let wasUncertain = false;
   try {
-    for (let count = 0; ; ) {
+    for (let count = 0; ;) {
       const { version } = peers.cluster.map;
       try {
         checkOpen(peers);

@@ -65,7 +65,7 @@ export async function* fetchEntries(
 function entriesOf(url: string, bytes: Uint8Array): Entry[] {
   try {
     const entries: Entry[] = [];
-    for (let at = 0; at < bytes.byteLength; ) {
+    for (let at = 0; at < bytes.byteLength;) {
       const { totalBytes } = readRunHeader(bytes.subarray(at));
       for (const entry of decodeRun(bytes.slice(at, at + totalBytes))) entries.push(entry);
       at += totalBytes;

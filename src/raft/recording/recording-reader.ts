@@ -225,7 +225,7 @@ function readEntries(reader: Reader, firstIndex: number, count: number): EntryRu
 
 function readProposed(reader: Reader, count: number): ProposedRun[] {
   const runs: ProposedRun[] = [];
-  for (let done = 0; done < count; ) {
+  for (let done = 0; done < count;) {
     const size = next(reader);
     const value = next(reader);
     const run =

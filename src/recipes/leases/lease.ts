@@ -162,7 +162,7 @@ function hold(
   }
 
   async function keepRenewing(): Promise<void> {
-    for (let dueMs = sentAt.monotonicMs + leaseMs / 4; ; ) {
+    for (let dueMs = sentAt.monotonicMs + leaseMs / 4; ;) {
       await sleep(clock, dueMs - clock.monotonicMs(), signal);
       const askedMs = clock.monotonicMs();
       if (signal.aborted || (askedMs >= lastConfirmed.monotonicMs + heldMs && !isHeld())) return;

@@ -161,7 +161,7 @@ function takeItems(
   const placeCount = batch.items.size + count;
   let suspects: Suspects | undefined;
   let heldBack = 0;
-  for (let length = 0; batch.lastIds.length < count && length < exchangeLimits.lengthMax; ) {
+  for (let length = 0; batch.lastIds.length < count && length < exchangeLimits.lengthMax;) {
     const item = countReady(scope.queue) > heldBack ? takeItem(scope) : undefined;
     if (item === undefined) break;
     if (isSuspect(item)) {

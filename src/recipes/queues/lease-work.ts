@@ -37,7 +37,7 @@ export async function workUnderLease<Value>(
   const endedCount = (): number => work.done.length + work.failed.length + work.unstarted.length;
   let hasLeaseEnded = false;
   startJobs(worker, work, grant);
-  for (let turn = 1; work.runningCount > 0 || (endedCount() > 0 && !hasLeaseEnded); ) {
+  for (let turn = 1; work.runningCount > 0 || (endedCount() > 0 && !hasLeaseEnded);) {
     if (
       hasLeaseEnded ||
       (endedCount() === 0 && (freeSlotsOf(worker) === 0 || lease.signal.aborted))

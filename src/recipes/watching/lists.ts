@@ -103,7 +103,7 @@ export function listMethods(
     <List extends keyof Listed>(list: List) =>
     async ({ prefix = '', ...options }: ListOptions = {}): Promise<Listed[List][]> => {
       const all: Listed[List][] = [];
-      for (let after = ''; ; ) {
+      for (let after = ''; ;) {
         const request = { prefix, after, limit: pageMax[list] };
         queuePage.check(request);
         const { entries, next } = await read(list, request, options);

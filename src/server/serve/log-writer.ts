@@ -119,7 +119,7 @@ export function logWriter(
       let rest = Buffer.concat([...(refused === undefined ? [] : [refused]), ...lines.splice(0)]);
       refused = undefined;
       lineBytes = 0;
-      for (let tries = 0; rest.length > 0 && tries < lastTriesMax; ) {
+      for (let tries = 0; rest.length > 0 && tries < lastTriesMax;) {
         try {
           rest = rest.subarray(target.writeNow(rest));
         } catch {

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../../test/support/property-seed.ts';
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { isJson } from '../../base/json-flaws.ts';
@@ -10,14 +10,14 @@ import { binaryLimits, decodeBinary, encodeBinary } from './binary-json.ts';
 
 const again = (value: unknown): unknown => decodeBinary(encodeBinary(value) ?? new Uint8Array());
 
-test('a value comes back as it does from JSON, and no other value is written', () => {
+test('a value comes back as it does from JSON, and no other value is written', async () => {
   const values = fc.oneof(
     fc.jsonValue({ stringUnit: fc.constantFrom('a', '"', '\0', 'é', '😀'), maxDepth: 3 }),
     fc.anything({ withDate: true, withMap: true, withNullPrototype: true, withSparseArray: true }),
     fc.string({ minLength: 20, maxLength: 200, unit: fc.constantFrom('a', 'é', '😀') }),
   );
   let writtenCount = 0;
-  fc.assert(
+  await fc.assert(
     fc.property(fc.string(), values, (key, value) => {
       const call = ['put', key, value, { key }];
       const bytes = encodeBinary(call);

@@ -102,7 +102,7 @@ class SectionReader {
   }
 
   async *take(byteLength: number): AsyncIterable<Uint8Array> {
-    for (let remainingBytes = byteLength; remainingBytes > 0; ) {
+    for (let remainingBytes = byteLength; remainingBytes > 0;) {
       const piece: Uint8Array | undefined =
         this.#buffered.pop() ?? (await this.#chunks.next()).value;
       if (piece === undefined) throw new MalformedBytesError('the snapshot ends too early');

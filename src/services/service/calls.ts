@@ -3,6 +3,7 @@
 // service than the caller. So an entry names the range of versions for which its input is valid. A
 // *plain* version (`isPlain`) is version 1 of a machine with only `apply`, whose entries have only
 // the command. A *build* is the bundled code of one version.
+// oxlint-disable typescript/no-deprecated -- This file implements the options of `apply`.
 
 import { types } from 'node:util';
 import { invalidArgument, type KommanderError } from '../../base/errors.ts';

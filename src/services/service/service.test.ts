@@ -153,7 +153,7 @@ test('a migration that leaves out a new field fails', () => {
     version: 2,
     previous: service,
     initial: () => ({ rung: [] as number[], added: 0 }),
-    migrate: (state) => void { ...state, added: 0 },
+    migrate: () => {},
     commands: {},
   });
   const machine = next();

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { deserialize, serialize } from 'node:v8';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../../test/support/property-seed.ts';
 import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
 import type { StateMachine } from '../../ports/state-machine.ts';
@@ -48,7 +48,10 @@ async function pathBetween(
 ): Promise<string | undefined> {
   let found: ReturnType<typeof narrowDifference>;
   for (let focus: Uint8Array | undefined = rootFocus, round = 0; focus !== undefined; round++) {
-    const [left, right] = [await outlineOf(one, focus), await outlineOf(other, focus)];
+    const [left, right]: [Uint8Array, Uint8Array] = [
+      await outlineOf(one, focus),
+      await outlineOf(other, focus),
+    ];
     assert.ok(left.length <= 65_536 && round < 24);
     found = narrowDifference(focus, left, right);
     focus = found?.focus;
@@ -83,7 +86,7 @@ test('a digest has its golden bytes', async () => {
 
 test('a digest is the same after a restore, and whether or not equal parts are one object (slow)', async () => {
   await fc.assert(
-    fc.asyncProperty(values, async (value) => {
+    fc.property(values, async (value) => {
       const made = (): unknown => {
         const loop = { value: dataCodec.decode(dataCodec.encode(value)), children: [{}] };
         loop.children = [{ parent: loop }];

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../../test/support/property-seed.ts';
 import { isObject } from '../../base/plain-object.ts';
 import { runSteps, type Steps } from '../data/steps.ts';
@@ -55,7 +55,7 @@ function assertCaptured(value: object): Capture {
   return capture;
 }
 
-test('a capture gives the bytes and the digest of any data, with sharing, cycles and locks (slow)', () => {
+test('a capture gives the bytes and the digest of any data, with sharing, cycles and locks (slow)', async () => {
   const anything = fc.anything({
     withBigInt: true,
     withMap: true,
@@ -66,7 +66,7 @@ test('a capture gives the bytes and the digest of any data, with sharing, cycles
     maxDepth: 2,
   });
   const links = fc.array(fc.tuple(fc.nat(5), fc.nat(5)), { maxLength: 20 });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.clone(anything, 2), links, ([one, other], pairs) => {
       const nodes = [[one], [other], [one], [], [], [Buffer.of(1)]].map((parts) => ({ parts }));
       for (const [from, to] of pairs) nodes[from]?.parts.push(nodes[to]);

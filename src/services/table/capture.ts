@@ -107,7 +107,7 @@ export class Capture {
     const { objects, heads, cells } = this;
     objects.push(root);
     this.#endRow();
-    for (let stepEnd = stepCells; heads.length < objects.length; ) {
+    for (let stepEnd = stepCells; heads.length < objects.length;) {
       const object = objects.at(heads.length);
       const startBytes = this.heldBytes;
       if (!this.#tryAddRepeated(object)) {

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runInNewContext } from 'node:vm';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../../test/support/property-seed.ts';
 import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import { failureOf, outcomeCodec } from '../commands/outcome.ts';
@@ -48,11 +48,11 @@ test('outcomes have their golden bytes', () => {
   }
 });
 
-test('a small value has the same bytes by the short way (slow)', () => {
+test('a small value has the same bytes by the short way (slow)', async () => {
   const hasSameBytes = (value: unknown): void =>
     assert.deepEqual(Buffer.from(smallTableOf(value) ?? []), Buffer.concat([...tableOf(value)]));
   const small = fc.anything({ withBigInt: true, stringUnit: 'binary', maxDepth: 2, maxKeys: 5 });
-  fc.assert(fc.property(small, hasSameBytes));
+  await fc.assert(fc.property(small, hasSameBytes));
   const shared: unknown[] = [{}];
   shared.push(shared, { again: shared[0] });
   hasSameBytes(shared);
@@ -62,7 +62,7 @@ test('a small value has the same bytes by the short way (slow)', () => {
     assert.equal(smallTableOf([other]), undefined);
 });
 
-test('any data comes back equal, and gives the same bytes again', () => {
+test('any data comes back equal, and gives the same bytes again', async () => {
   const kinds = {
     withBigInt: true,
     withMap: true,
@@ -70,7 +70,7 @@ test('any data comes back equal, and gives the same bytes again', () => {
     withNullPrototype: true,
     withSparseArray: true,
   };
-  fc.assert(
+  await fc.assert(
     fc.property(fc.anything({ ...kinds, maxDepth: 3 }), (value) => {
       assert.deepEqual(around(value), value);
       assert.deepEqual(dataCodec.encode(copyOf(value)), dataCodec.encode(value));

@@ -226,7 +226,7 @@ export class TableReader {
     const bytes = this.#bytes;
     let end = bytes.length - 1;
     while (end > bytes.length - 4 && ((bytes[end] as number) & 0xc0) === 0x80) end -= 1;
-    for (let at = bytes.indexOf(ascii.backslash, this.#at); at >= 0 && at < end; ) {
+    for (let at = bytes.indexOf(ascii.backslash, this.#at); at >= 0 && at < end;) {
       const next = at + (bytes[at + 1] === 0x75 ? 6 : 2);
       if (next > end) end = at;
       at = bytes[next] === ascii.backslash ? next : bytes.indexOf(ascii.backslash, next);

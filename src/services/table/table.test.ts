@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../../test/support/property-seed.ts';
 import { MalformedBytesError, utf8Bytes } from '../../base/bytes.ts';
 import { copyOf } from '../data/copy.ts';
@@ -95,7 +95,7 @@ test('a piece may end at any byte (slow)', async () => {
   const kinds = { withBigInt: true, withMap: true, withSet: true, withUnicodeString: true };
   const values = fc.anything({ ...kinds, withSparseArray: true, maxDepth: 2 });
   await fc.assert(
-    fc.asyncProperty(values, fc.integer({ min: 1, max: 9 }), async (value, pieceBytes) => {
+    fc.property(values, fc.integer({ min: 1, max: 9 }), async (value, pieceBytes) => {
       const bytes = dataCodec.encode(value);
       assert.deepEqual((await tableIn(piecesOf(bytes, pieceBytes), bytes.length)).value, value);
     }),

@@ -160,7 +160,7 @@ async function selectIn(
     timeoutMs: reading.restMs(),
   });
   const pages = [lines];
-  for (let from = lines.byteLength; from < byteCount; ) {
+  for (let from = lines.byteLength; from < byteCount;) {
     if (reading.restMs() <= 0) throw statementTimedOut();
     const page = await runSql({ id, from });
     pages.push(page.lines);

@@ -80,7 +80,7 @@ export async function* checkedPages(file: FrozenFile): AsyncGenerator<Uint8Array
   const graph = new PageGraph(pageCount, readPage);
   await graph.begin(header, trees);
   const buffer = Buffer.allocUnsafeSlow(Math.min(pageLimits.chunkPages, pageCount) * pageBytes);
-  for (let number = 1; number <= pageCount; ) {
+  for (let number = 1; number <= pageCount;) {
     const count = Math.min(pageLimits.chunkPages, pageCount + 1 - number);
     const chunk = await readPagesInto(file, buffer.subarray(0, count * pageBytes), number);
     await graph.checkChunk(chunk, number);
@@ -125,7 +125,7 @@ async function readPagesInto(
   firstNumber: number,
 ): Promise<Buffer> {
   assert(firstNumber >= 1, 'pages are numbered from 1');
-  for (let at = 0; at < buffer.byteLength; ) {
+  for (let at = 0; at < buffer.byteLength;) {
     const position = (firstNumber - 1) * pageBytes + at;
     const byteCount = await file.read(file.descriptor, buffer.subarray(at), position);
     requireRule(byteCount > 0, 'it has all of its pages');

@@ -134,7 +134,7 @@ export class PageGraph {
   async #loadFreeList(header: Buffer): Promise<void> {
     const free = { kind: kinds.free, parent: 0 };
     let freeCount = 0;
-    for (let number = header.readUInt32BE(32); number !== 0; ) {
+    for (let number = header.readUInt32BE(32); number !== 0;) {
       this.#notePointerTo(number, free);
       this.#stages[number] = stages.visited;
       const trunk = await this.#read(number);
@@ -155,7 +155,7 @@ export class PageGraph {
 
   /** Walks down a tree. Once one leaf has shown the depth of all, no further leaves are read. */
   async #loadInterior(root: number): Promise<void> {
-    for (const waiting = [root]; waiting.length > 0; ) {
+    for (const waiting = [root]; waiting.length > 0;) {
       const numbers = waiting.splice(-readsMax).filter((number) => {
         const { tree, depth } = this.#positionOf(number);
         return depth !== tree.leafDepth;

@@ -41,7 +41,7 @@ const requests = {
   },
   next({ charsMax }: { readonly charsMax: number }): object[] {
     const batch: object[] = [];
-    for (let length = 0; cursor !== undefined && length < charsMax; ) {
+    for (let length = 0; cursor !== undefined && length < charsMax;) {
       const row = cursor.rows.next();
       if (row.done === true) cursor = undefined;
       else {

@@ -160,7 +160,7 @@ function sourcesIn(draft: StatementDraft, clause: Span): (Span & { readonly isOu
   const isJoin = (at: number): boolean => isSign(tokens[at], ',') || wordOf(tokens[at]) === 'join';
   const sources = [];
   let isOuter = false;
-  for (let start = clause.start; start < clause.end; ) {
+  for (let start = clause.start; start < clause.end;) {
     const join = find(draft, { start, end: clause.end }, isJoin);
     let end = join;
     while (join < clause.end && end > start + 1 && joinWords.includes(wordOf(tokens[end - 1])))

@@ -89,7 +89,7 @@ async function untilQuiet(time: PacedTime, hosts: () => readonly Layers[]): Prom
   const idleMs = await fireDueTimers(time, hosts);
   // Timers that repeat themselves quickly never fall quiet.
   if (idleMs <= 2 * quietMs || spentMs() >= unskippedMs) return idleMs;
-  for (let calmMs = 0; calmMs < quietMs && spentMs() < answerMsMax; ) {
+  for (let calmMs = 0; calmMs < quietMs && spentMs() < answerMsMax;) {
     const before = entryCount();
     const stepMs = await time.step();
     calmMs = entryCount() === before ? calmMs + stepMs : 0;

@@ -4,7 +4,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../../test/support/property-seed.ts';
 import {
   isLinearizable,
@@ -117,7 +117,7 @@ function assertPrefix<State, Input, Output>(
 const value = fc.nat(2);
 const perhapsValue = fc.option(value, { nil: undefined });
 
-test('a register is judged as trying every order judges it, with hints and without (slow)', () => {
+test('a register is judged as trying every order judges it, with hints and without (slow)', async () => {
   const what = fc.oneof(
     perhapsValue.map((found) => [{ type: 'read' }, { value: found }] as const),
     value.map((written) => [{ type: 'write', value: written }, {}] as const),
@@ -128,7 +128,7 @@ test('a register is judged as trying every order judges it, with hints and witho
         { swapped },
       ]),
   ) as fc.Arbitrary<readonly [CasRegisterInput, CasRegisterOutput]>;
-  fc.assert(
+  await fc.assert(
     fc.property(histories(what), (history) => {
       judge(casRegisterModel(), history);
       judge(withoutHints(casRegisterModel()), history);
@@ -137,12 +137,12 @@ test('a register is judged as trying every order judges it, with hints and witho
   );
 });
 
-test('a list is judged as trying every order judges it, with hints and without (slow)', () => {
+test('a list is judged as trying every order judges it, with hints and without (slow)', async () => {
   const what = fc.oneof(
     fc.array(value, { maxLength: 3 }).map((values) => [{ type: 'read' }, { values }] as const),
     value.map((appended) => [{ type: 'append', value: appended }, {}] as const),
   ) as fc.Arbitrary<readonly [AppendListInput, AppendListOutput]>;
-  fc.assert(
+  await fc.assert(
     fc.property(histories(what), (history) => {
       judge(appendListModel(), history);
       judge(withoutHints(appendListModel()), history);
@@ -151,7 +151,7 @@ test('a list is judged as trying every order judges it, with hints and without (
   );
 });
 
-test('a counter, whose operations are alike, is judged as trying every order judges it (slow)', () => {
+test('a counter, whose operations are alike, is judged as trying every order judges it (slow)', async () => {
   interface Add {
     readonly add: number;
   }
@@ -167,13 +167,13 @@ test('a counter, whose operations are alike, is judged as trying every order jud
     fc.nat(2).map((add) => ({ add })),
     total,
   );
-  fc.assert(
+  await fc.assert(
     fc.property(histories(what), (history) => judge(counter, history)),
     { numRuns: 6_000 },
   );
 });
 
-test('a lock, which cannot always be taken, is judged as trying every order judges it (slow)', () => {
+test('a lock, which cannot always be taken, is judged as trying every order judges it (slow)', async () => {
   const lock: SequentialModel<string | undefined, { take: boolean; who: string }, object> = {
     init: () => undefined,
     step: (holder, { take, who }) => {
@@ -185,7 +185,7 @@ test('a lock, which cannot always be taken, is judged as trying every order judg
     fc.record({ take: fc.boolean(), who: fc.constantFrom('a', 'b') }),
     fc.constant({}),
   );
-  fc.assert(
+  await fc.assert(
     fc.property(histories(what), (history) => judge(lock, history)),
     { numRuns: 6_000 },
   );

@@ -36,9 +36,7 @@ export interface LinearizabilityOptions {
 
 /** The verdict on a history. */
 export type LinearizabilityResult<Input, Output> =
-  | { readonly verdict: 'linearizable' }
-  | UndecidedHistory
-  | IllegalHistory<Input, Output>;
+  { readonly verdict: 'linearizable' } | UndecidedHistory | IllegalHistory<Input, Output>;
 
 /** The bounds were reached before there was an answer: the history may be linearizable or not. */
 export interface UndecidedHistory {

@@ -129,7 +129,7 @@ function growRecords(memo: Memo): void {
 function growHeads(memo: Memo, end: number): void {
   memo.heads = new Int32Array(memo.heads.length * 2);
   const { records } = memo;
-  for (let at = 1; at < end; ) {
+  for (let at = 1; at < end;) {
     putInChain(memo, at);
     at += recordWords + (records[at + 4] as number) + (records[at + 5] as number);
   }

@@ -16,8 +16,7 @@ export type RegisterValue = string | number | boolean;
 
 /** An operation of `registerModel`, which holds a single value. */
 export type RegisterInput =
-  | { readonly type: 'read' }
-  | { readonly type: 'write'; readonly value: RegisterValue };
+  { readonly type: 'read' } | { readonly type: 'write'; readonly value: RegisterValue };
 
 /** An operation of `casRegisterModel`: a read, a write, or a compare-and-set. */
 export type CasRegisterInput =

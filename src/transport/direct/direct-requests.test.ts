@@ -12,6 +12,7 @@ import {
   createServer,
   type IncomingHttpHeaders,
   type OutgoingHttpHeaders,
+  type ServerHttp2Stream,
 } from 'node:http2';
 import type { AddressInfo, Server } from 'node:net';
 import { buffer } from 'node:stream/consumers';
@@ -86,7 +87,7 @@ function caller(t: TestContext, endpoint: string) {
 
 /** A server in place of a node. */
 function standIn(t: TestContext, respond: (request: Message) => Promise<Message>): Promise<string> {
-  const server = createServer().on('stream', (stream, headers) => {
+  const server = createServer().on('stream', (stream: ServerHttp2Stream, headers) => {
     const chunks: Buffer[] = [];
     stream.on('error', () => {}).on('data', (chunk: Buffer) => chunks.push(chunk));
     stream.on('end', () => {

@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../../test/support/property-seed.ts';
 import { entries, frame, items, messages } from '../../../test/support/arbitrary-frames.ts';
 import { testSeed } from '../../../test/support/test-size.ts';
@@ -57,8 +57,8 @@ function plain(value: Frame): unknown {
   );
 }
 
-test('every frame arrives as it was sent, and its bytes are those of the published format (slow)', () => {
-  fc.assert(
+test('every frame arrives as it was sent, and its bytes are those of the published format (slow)', async () => {
+  await fc.assert(
     fc.property(frame, (sent) => {
       const encoded = encodeWhole(sent);
       const foreign = fromBinary(FrameSchema, encoded);
@@ -74,8 +74,8 @@ test('every frame arrives as it was sent, and its bytes are those of the publish
 });
 
 for (const [type, message] of Object.entries(messages)) {
-  test(`the published format carries ${type} in the field of that name`, () => {
-    fc.assert(
+  test(`the published format carries ${type} in the field of that name`, async () => {
+    await fc.assert(
       fc.property(message, (sent) => {
         const encoded = encodeWhole({
           timestamp: 1,
@@ -97,8 +97,8 @@ for (const [type, message] of Object.entries(messages)) {
 }
 
 for (const [kind, arbitrary] of Object.entries(items)) {
-  test(`an item of kind ${kind} arrives as it was sent (slow)`, () => {
-    fc.assert(
+  test(`an item of kind ${kind} arrives as it was sent (slow)`, async () => {
+    await fc.assert(
       fc.property(arbitrary, (sent) => {
         const { frame: received } = new FrameDecoder().decode(
           encodeWhole({ timestamp: 1, items: [sent] }),
@@ -148,8 +148,8 @@ test('the other items of a frame are kept when one is damaged', () => {
   assert.match(decoded.firstProblem ?? '', /replica id 0/);
 });
 
-test('a damaged run is skipped (slow)', () => {
-  fc.assert(
+test('a damaged run is skipped (slow)', async () => {
+  await fc.assert(
     fc.property(entries, fc.nat(), (log, at) => {
       fc.pre(log.entries.length > 0);
       const message: PeerMessage = {
@@ -237,7 +237,7 @@ function isMalformed(error: unknown): boolean {
   return isKommanderError(error, 'MALFORMED_MESSAGE');
 }
 
-test('random and damaged bytes are either decoded or refused with MALFORMED_MESSAGE (slow)', () => {
+test('random and damaged bytes are either decoded or refused with MALFORMED_MESSAGE (slow)', async () => {
   const decoder = new FrameDecoder();
   const damaged = fc
     .tuple(frame, fc.array(fc.tuple(fc.nat(), fc.nat(255))))
@@ -246,7 +246,7 @@ test('random and damaged bytes are either decoded or refused with MALFORMED_MESS
       for (const [at, byte] of edits) encoded[at % Math.max(1, encoded.byteLength)] = byte;
       return encoded;
     });
-  fc.assert(
+  await fc.assert(
     fc.property(fc.oneof(fc.uint8Array({ maxLength: 200 }), damaged), (garbage) => {
       try {
         decoder.decode(garbage);

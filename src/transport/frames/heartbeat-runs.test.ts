@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { create, fromBinary, toBinary } from '@bufbuild/protobuf';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../../test/support/property-seed.ts';
 import { testSeed } from '../../../test/support/test-size.ts';
 import type { Frame, FrameItem } from '../../ports/transport.ts';
@@ -78,8 +78,8 @@ const items: fc.Arbitrary<FrameItem[]> = fc
     ),
   );
 
-test('every mixture of heartbeats arrives as it was sent, in order (slow)', () => {
-  fc.assert(
+test('every mixture of heartbeats arrives as it was sent, in order (slow)', async () => {
+  await fc.assert(
     fc.property(items, (sent) => {
       const bytes = encodedWhole(sent);
       assert.deepEqual(new FrameDecoder().decode(bytes).frame.items, sent);

@@ -229,7 +229,7 @@ async function connectTo(
   const server = createHttp2Server();
   const session = Promise.withResolvers<ServerHttp2Session>();
   server.on('session', session.resolve);
-  server.on('stream', (stream, headers) => {
+  server.on('stream', (stream: ServerHttp2Stream, headers) => {
     stream.on('error', () => {}); // a connection that is closed resets it
     answer(stream, headers);
   });

@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import path from 'node:path';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../../test/support/property-seed.ts';
 import { testSeed } from '../../../test/support/test-size.ts';
 import { isKommanderError } from '../../base/errors.ts';
@@ -303,7 +303,7 @@ test('received entries are stored without a further copy, one run per term', () 
   assert.equal(runs[0], received[0]?.bytes);
 });
 
-test('every payload is restored byte for byte', () => {
+test('every payload is restored byte for byte', async () => {
   const typed = fc
     .record({
       type: fc.string({ unit: 'grapheme', minLength: 1, maxLength: 20 }),
@@ -315,7 +315,7 @@ test('every payload is restored byte for byte', () => {
   const payloads = fc.array(fc.tuple(kind, fc.oneof(typed, fc.uint8Array({ maxLength: 40 }))), {
     minLength: 1,
   });
-  fc.assert(
+  await fc.assert(
     fc.property(payloads, (list) => {
       const entries = list.map(([entryKind, bytes], i) => ({
         index: i + 1,

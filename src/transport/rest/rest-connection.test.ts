@@ -53,7 +53,7 @@ async function openServer(t: TestContext, settings: Settings, take: (posted: Pos
     sessions.push(session);
     session.on('error', () => {});
   });
-  server.on('stream', (stream, headers) => {
+  server.on('stream', (stream: ServerHttp2Stream, headers) => {
     stream.on('error', () => {});
     const accepted = { clusterId: 'contract', nodeId: 'b', incarnation: 1, protocolVersion: 2 };
     const isGreeting = headers[':path'] === handshakeRoute;
@@ -154,7 +154,7 @@ test('requests may be answered in any order, and GOAWAY ends the connection', as
 test('an answer to a large request is read before the whole request is sent', async (t) => {
   const bench = openBench(t, { frameBytesMax: 16_777_216 });
   const { endpoint, server } = await openServer(t, {}, () => {});
-  server.prependListener('stream', (stream, headers) => {
+  server.prependListener('stream', (stream: ServerHttp2Stream, headers) => {
     if ('kommander-sequence' in headers) answerJson(stream, 413, '{}');
   });
   const a = await bench.node({ nodeId: 'a' });

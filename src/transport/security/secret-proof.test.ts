@@ -166,8 +166,8 @@ test("a server's proof covers its answer", () => {
   for (const answer of answers) {
     const proof = serverProof(secret, transcript, answer);
     assert.ok(isServerProof(secret, transcript, { answer, proof }));
-    for (const said of [accepted, refused])
-      assert.ok(!isServerProof(secret, transcript, { answer: said, proof }));
+    assert.ok(!isServerProof(secret, transcript, { answer: accepted, proof }));
+    assert.ok(!isServerProof(secret, transcript, { answer: refused, proof }));
   }
 });
 

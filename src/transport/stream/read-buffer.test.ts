@@ -54,7 +54,7 @@ for (const streamCount of [1, 2]) {
       server.close();
     });
     const receiving: Promise<Uint8Array[]>[] = [];
-    server.on('stream', (stream) => receiving.push(receive(stream)));
+    server.on('stream', (stream: ServerHttp2Stream) => receiving.push(receive(stream)));
     for (let count = 0; count < streamCount; count++)
       session.request({ ':method': 'POST' }).end(Buffer.concat(sent));
     while (receiving.length < streamCount) await once(server, 'stream');

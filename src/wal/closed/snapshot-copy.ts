@@ -70,7 +70,7 @@ export function closedSnapshots(path: string): Pick<SnapshotStore, 'open'> {
 }
 
 async function* chunksOf(reader: SnapshotReader): AsyncGenerator<Uint8Array> {
-  for (let offset = 0; ; ) {
+  for (let offset = 0; ;) {
     const chunk = await reader.read(offset, chunkBytesMax);
     if (chunk.byteLength === 0) return;
     offset += chunk.byteLength;

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../../test/support/property-seed.ts';
 import { MalformedBytesError } from '../../base/bytes.ts';
 import type { LogBase } from '../../ports/wal.ts';
@@ -96,7 +96,7 @@ const safeInteger = fc.maxSafeNat();
 const plainObjects = { noNullPrototype: true } as const;
 const replica = fc.integer({ min: 1, max: 0x7fff_ffff });
 
-test('every hard state comes back', () => {
+test('every hard state comes back', async () => {
   const hardStates = fc.record(
     {
       term: safeInteger,
@@ -105,14 +105,14 @@ test('every hard state comes back', () => {
     },
     plainObjects,
   );
-  fc.assert(
+  await fc.assert(
     fc.property(hardStates, (hardState) => {
       assert.deepEqual(decodeHardState(encodeHardState(hardState)), hardState);
     }),
   );
 });
 
-test('every base comes back, and no data differs from data of 0 bytes', () => {
+test('every base comes back, and no data differs from data of 0 bytes', async () => {
   const replicas = fc.array(replica, { maxLength: 9 });
   const bases = fc.record(
     {
@@ -132,7 +132,7 @@ test('every base comes back, and no data differs from data of 0 bytes', () => {
     },
     plainObjects,
   );
-  fc.assert(
+  await fc.assert(
     fc.property(bases, (written) => {
       assert.deepEqual(decodeBase(encodeBase(written)), written);
     }),

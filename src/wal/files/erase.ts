@@ -12,11 +12,11 @@ const erasedBytesMax = 1_048_576;
  * the blocks that are zeros already, and so all holes.
  */
 export async function erase(file: StoredFile, from: number, end: number): Promise<void> {
-  for (let position = from; position < end; ) {
+  for (let position = from; position < end;) {
     const chunkEnd = Math.min(blockStart(position) + erasedBytesMax, end);
     const bytes = await file.read({ position, byteLength: chunkEnd - position });
     let usedFrom = position;
-    for (let at = position; at < chunkEnd; ) {
+    for (let at = position; at < chunkEnd;) {
       const next = Math.min(blockStart(at) + blockBytes, chunkEnd);
       const isUsed = bytes.subarray(at - position, next - position).some((byte) => byte !== 0);
       const usedEnd = isUsed ? next : at;

@@ -12,7 +12,7 @@ import { inlineSyncBytesMax } from '../files/disk-pace.ts';
 import { importRocksDb, type RocksDbHandle, type RocksDbOperation } from './library.ts';
 
 const root = join(import.meta.dirname, '../../..');
-const oldestNode = join(root, 'node_modules/node-22/bin/node');
+const oldestNode = join(root, 'node_modules/node-oldest/bin/node');
 const synced = { sync: true };
 const large = new Uint8Array(inlineSyncBytesMax + 1);
 

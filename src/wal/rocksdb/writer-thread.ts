@@ -25,9 +25,7 @@ export interface WriterThread {
 }
 
 type Request =
-  | { readonly operations: readonly RocksDbOperation[]; readonly sync: boolean }
-  | 'start'
-  | 'end';
+  { readonly operations: readonly RocksDbOperation[]; readonly sync: boolean } | 'start' | 'end';
 /** Undefined, or the error as plain data. */
 type Reply = { readonly message: string; readonly code: string | undefined } | undefined;
 type Connection = ThreadConnection<Request, Reply>;

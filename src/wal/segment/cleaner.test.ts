@@ -92,7 +92,7 @@ async function openLog() {
     /** Waits until the store has stopped using the disk. */
     async rest() {
       const lastStep = disk.stepCount + 20_000;
-      for (let before = -1; before !== disk.stepCount; ) {
+      for (let before = -1; before !== disk.stepCount;) {
         assert.ok(disk.stepCount < lastStep, 'an idle store comes to rest');
         before = disk.stepCount;
         for (let turn = 0; turn < 3; turn++) await setImmediate();

@@ -112,7 +112,7 @@ export function* wholeBatches(
   let { crc } = previousEnd;
   let batch = previousEnd.batch === undefined ? undefined : previousEnd.batch + 1;
   let records: ReadRecord[] = [];
-  for (let offset = from; ; ) {
+  for (let offset = from; ;) {
     const record = tryReadRecord(bytes, offset, number);
     if (record === undefined) return;
     if (crc !== undefined && record.previousCrc !== crc) return;

@@ -40,7 +40,7 @@ async function flip(files: Files, name: string, position: number): Promise<void>
 async function readAll(files: Files, facts: SnapshotFacts): Promise<Uint8Array> {
   const reader = await fileSnapshots(files).open('s', facts);
   const bytes = new Uint8Array(facts.byteLength);
-  for (let at = 0; at < bytes.byteLength; ) {
+  for (let at = 0; at < bytes.byteLength;) {
     const part = await reader.read(at, blockBytes);
     bytes.set(part, at);
     at += part.byteLength;

@@ -232,7 +232,7 @@ function writerOf(draft: SnapshotDraft): SnapshotWriter {
     append: (bytes) =>
       withTypedErrors(name, async () => {
         assert(!isEnded, 'nothing is appended after the end');
-        for (let at = 0; at < bytes.byteLength; ) {
+        for (let at = 0; at < bytes.byteLength;) {
           const part = bytes.subarray(at, at + blockBytes - filledBytes);
           block.set(part, filledBytes);
           filledBytes += part.byteLength;

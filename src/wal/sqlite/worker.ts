@@ -113,7 +113,7 @@ function checkpointIfDue(): void {
   }
 }
 
-function send(reply: SqliteReply, transfer: readonly ArrayBuffer[] = []): void {
+function send(reply: SqliteReply, transfer: ArrayBuffer[] = []): void {
   port.postMessage(reply, transfer);
 }
 

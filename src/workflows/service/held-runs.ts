@@ -1,6 +1,6 @@
 // Keeps the ready runs that have not begun from workers while their partition has no room for them
-// (`room.ts`). A held run stays `ready`, but moves to the queue of its level, so that the runs which
-// have begun, and those of other levels, pass it without a search.
+// (`room.ts`). A held run stays `ready`, but moves to the queue of its level, so that the runs
+// which have begun, and those of other levels, pass it without a search.
 
 import { hasRule } from './earlier/rules.ts';
 import { lastEndMsOf, obstacleToBegin } from './room.ts';

@@ -79,7 +79,7 @@ export function rememberId(ids: Ids, run: Remembered, timeMs: number): void {
   }
   // Search backwards for the position that keeps the page sorted by expiry.
   let insertAt = oldPage.length;
-  for (const untilMs = untilMsAt(line, 0); insertAt > keptFrom; ) {
+  for (const untilMs = untilMsAt(line, 0); insertAt > keptFrom;) {
     const previous = oldPage.lastIndexOf('\n', insertAt - 1);
     if (untilMsAt(oldPage, previous) <= untilMs) break;
     insertAt = previous;

@@ -206,7 +206,7 @@ function takeAll(
 ): string[] {
   const keys: string[] = [];
   for (const shard of shardKeys)
-    for (let hasMore = flows.state.has(shard); hasMore; ) {
+    for (let hasMore = flows.state.has(shard); hasMore;) {
       const taken = flows.send('take', { shard, workflows: ['a'], count: 1, leaseMs }) as Taken;
       hasMore = taken.hasMore;
       for (const { run, token } of taken.claims) {

@@ -288,7 +288,9 @@ export interface Level {
   readonly depth: number;
 }
 
-/** The bytes by which the runs of one level in a shard have grown since their starts. See `room.ts`. */
+/**
+ * The bytes by which the runs of one level in a shard have grown since their starts. See `room.ts`.
+ */
 export interface Usage {
   /** Invariant: the sum of `counted` of its runs, which only those have that have not ended. */
   openSize: number;

@@ -2,17 +2,17 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import { canonicalText, valueIn, valueText } from './value-text.ts';
 
-test('any plain data comes back from its text as it was', () => {
+test('any plain data comes back from its text as it was', async () => {
   const key = fc.constantFrom('a', 'b', '$', '__proto__');
   const data = fc.anything({ key, withBigInt: true, withMap: true, withSet: true, maxDepth: 2 });
   const examples: [unknown][] = [
     [[Buffer.of(1), Uint8Array.of(2), new Date(3), -0, Number.NaN, undefined, '\ud800']],
     [{ $: ['undefined', 0], text: '{"$":' }],
   ];
-  fc.assert(
+  await fc.assert(
     fc.property(data, (value) => {
       assert.deepEqual(valueIn(valueText(value, 10_000) ?? ''), value);
     }),

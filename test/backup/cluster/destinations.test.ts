@@ -48,7 +48,10 @@ async function twinBackup(names: string): Promise<MemoryStore> {
 /** Leaves the stopped node as a release would have that remembers nothing of its backup. */
 async function forget(cluster: NodeCluster): Promise<void> {
   const wal = cluster.seat('a').disk.attach(systemClock);
-  const { meta } = await wal.open({ damaged: assert.fail, cut: () => assert.fail() });
+  const { meta } = await wal.open({
+    damaged: (_, error) => assert.fail(error),
+    cut: () => assert.fail(),
+  });
   const names = [...meta.keys()].filter((name) => name.startsWith(metaKeys.backup));
   await wal.write({
     writes: [],

@@ -76,6 +76,8 @@ export function rawMachineOf(
     },
     query: () => new Uint8Array(1),
     snapshot: () => new Uint8Array(1),
-    restore: async (data) => void (await data.bytes()),
+    restore: async (data) => {
+      await data.bytes();
+    },
   };
 }

@@ -146,7 +146,9 @@ async function open(
   for (const each of nodes) await each.read(0, patient);
   return {
     ...{ nodes, node: must(nodes.at(-1), 'a cluster has a node'), services, clock, opening },
-    [Symbol.asyncDispose]: async () => void (await Promise.all(nodes.map((each) => each.close()))),
+    [Symbol.asyncDispose]: async () => {
+      await Promise.all(nodes.map((each) => each.close()));
+    },
   };
 }
 

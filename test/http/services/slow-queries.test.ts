@@ -314,7 +314,7 @@ test('without a timeoutMs, a query that cannot move is given up before it blocks
   reading = (db) => sumTo(db, endless);
   await assert.rejects(on('a').run([]), blocked(/would block.*Join the statements/));
   reading = (db) => {
-    for (const endMs = performance.now() + 250; performance.now() < endMs; );
+    for (const endMs = performance.now() + 250; performance.now() < endMs;);
     return totalOf(db);
   };
   await assert.rejects(on('a').run([]), blocked(/JavaScript compute less/));

@@ -64,6 +64,8 @@ export async function openPorts(
         body: body ?? null,
         headers: { authorization: `Bearer ${fullToken}`, ...headers },
       }),
-    close: async () => void (await Promise.all(nodes.map((node) => node.close()))),
+    close: async () => {
+      await Promise.all(nodes.map((node) => node.close()));
+    },
   };
 }

@@ -132,7 +132,10 @@ test('a write that has taken effect can be repeated while memory is full (slow)'
 test('a quota holds for a typed state, and deletes end its refusal (slow)', async () => {
   const notes = defineMachine({
     initial: (): string[] => [],
-    apply: (texts, note: string) => void (note === '' ? texts.splice(0) : texts.push(note)),
+    apply: (texts, note: string) => {
+      if (note === '') texts.splice(0);
+      else texts.push(note);
+    },
     frees: (note) => note === '',
   });
   await using cluster = nodeCluster({ machine: () => notes(), settings: { quotaBytes: 100_000 } });

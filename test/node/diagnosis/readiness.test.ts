@@ -27,7 +27,9 @@ const slowSnapshots: NodeClusterOptions = {
   machine: () => ({
     apply() {},
     snapshot: () => noise,
-    restore: async (data) => void (await data.bytes()),
+    restore: async (data) => {
+      await data.bytes();
+    },
   }),
 };
 const random = seededRandom(1);

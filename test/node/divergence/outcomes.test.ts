@@ -19,14 +19,7 @@ import { pretending } from '../../support/other-platform.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 
 type Fault =
-  | 'bug'
-  | 'refusal'
-  | 'amount'
-  | 'event'
-  | 'result'
-  | 'message'
-  | 'chance'
-  | 'amount and event';
+  'bug' | 'refusal' | 'amount' | 'event' | 'result' | 'message' | 'chance' | 'amount and event';
 type Counts = Map<string, number>;
 const byKey = { key: (key: string) => key };
 

@@ -75,7 +75,7 @@ for (const how of ['restarted', 'replaced'] as const) {
     await cluster.crash('d');
     const startMs = cluster.time.monotonicMs();
     const [running, spares] = [['a', 'b', 'c'], cluster.nodeIds.slice(4)];
-    for (let share = 0; share < 1.1; ) {
+    for (let share = 0; share < 1.1;) {
       await cluster.run(15 * electionMs);
       const oldest = running.shift() ?? '';
       share = (cluster.time.monotonicMs() - startMs) / removeAfterMs;

@@ -42,7 +42,7 @@ async function steppingCluster(partitions: number): Promise<CounterCluster> {
 async function longestWrite(cluster: CounterCluster, isDone: () => boolean): Promise<number> {
   let longestMs = 0;
   const write = async (nodeId: string, key: string): Promise<void> => {
-    for (let isLast = false; !isLast; ) {
+    for (let isLast = false; !isLast;) {
       isLast = isDone();
       const beganMs = cluster.time.monotonicMs();
       await cluster.node(nodeId).route(key).replicate('count', text(key));

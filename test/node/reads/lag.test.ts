@@ -62,7 +62,9 @@ async function ward(options: NodeClusterOptions = {}): Promise<Ward> {
     hang(place) {
       const { promise, resolve } = Promise.withResolvers<void>();
       delays.set(place, () => promise);
-      return () => void (delays.delete(place) && resolve());
+      return () => {
+        if (delays.delete(place)) resolve();
+      };
     },
     write: (value, nodeId = 'b', partitionId = 1) =>
       cluster.drive(cluster.node(nodeId).replicate(partitionId, 't', text(value), { retry: true })),

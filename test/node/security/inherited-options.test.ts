@@ -52,7 +52,11 @@ for (const worker of [false, true]) {
         security: inherited({ mode: 'shared-secret', secrets: [secret] }),
         http: inherited({ listen, tokens: [token] }),
         machines: inherited({ counter }),
-        listeners: inherited({ entryReplicated: () => void entryCount++ }),
+        listeners: inherited({
+          entryReplicated: () => {
+            entryCount += 1;
+          },
+        }),
         backup: inherited({ to }),
       }),
     );

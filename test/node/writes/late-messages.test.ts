@@ -95,7 +95,9 @@ test('a forwarded write that is applied before its answer arrives ends at once, 
   await cluster.makeLeader('a');
   await cluster.converge();
   let appliedCount = 0;
-  cluster.node('b').on('entryReplicated', () => void appliedCount++);
+  cluster.node('b').on('entryReplicated', () => {
+    appliedCount += 1;
+  });
   isHeld = true;
   const answer = assert.rejects(cluster.node('b').replicate(1, 'put', text('forwarded')), {
     code: 'OUTCOME_UNKNOWN',

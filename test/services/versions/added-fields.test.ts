@@ -274,8 +274,9 @@ test("a rolling deployment halts at its first node, and a peer's snapshot stops 
 test('a version whose migration leaves out a nested field does not take over', async (t) => {
   const failures: string[] = [];
   const { open, call } = starter(t, {
-    logger: ({ name, fields }) =>
-      void (name === 'migration-failed' && failures.push(String(fields.error))),
+    logger: ({ name, fields }) => {
+      if (name === 'migration-failed') failures.push(String(fields.error));
+    },
   });
   await call(first, 'add', 'sales');
   const second = tillOf({ sales: 0, limits: { daily: 5 } }, { version: 2, previous: first });

@@ -117,7 +117,7 @@ async function restoredAccounts(run: Run, bank: Bank, source: RestoreSource): Pr
   };
   // The second round has the answers.
   for (const [partitionId, machine] of [...machines, ...machines])
-    for (let page: OutboxPage | undefined; page?.isLast !== true; ) {
+    for (let page: OutboxPage | undefined; page?.isLast !== true;) {
       page = await outboxOf(machine);
       for (const { message } of page.messages) {
         const { position, from, key } = message;

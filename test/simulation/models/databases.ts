@@ -115,7 +115,7 @@ async function checkRead(story: Story, { node }: ModelProcess, key: string): Pro
 
 async function keepHarming({ run }: Story, process: ModelProcess): Promise<void> {
   const { node, random } = process;
-  for (let damageCount = 0; !run.isOver; ) {
+  for (let damageCount = 0; !run.isOver;) {
     await process.sleep(1 + random.below(600));
     if (run.isOver || !isRunning(process)) return;
     const partitionId = node.partitionOf(run.key(random.below(keyCount)));

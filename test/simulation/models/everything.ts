@@ -43,7 +43,9 @@ export const model: Model = {
     const progress = partOf(run, 'progress');
     const keyOf = (entry: CommittedEntry) => must(ofSessions.keyOf?.(entry), 'a write has a key');
     const ofTime: ModelParts<StateMachine> = {
-      client: async (client) => void (await client.call((each) => checkLogTime(progress, each))),
+      client: async (client) => {
+        await client.call((each) => checkLogTime(progress, each));
+      },
     };
     return {
       fixedIds,

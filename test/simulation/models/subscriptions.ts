@@ -185,8 +185,10 @@ export const model: Model<StateMachine, keyof typeof counters> = {
           await client.call((process) => follow(world, process, subscriber, pace));
           return;
         }
-        if (random.below(40) === 0)
-          return void (await client.call(({ node }) => clearFailed(hooks, node)));
+        if (random.below(40) === 0) {
+          await client.call(({ node }) => clearFailed(hooks, node));
+          return;
+        }
         const input = { key: run.key(random.below(keyCount)), serial: ++serial };
         const name = oneOf(random, ['add', 'add', 'add', 'later', 'deny'] as const);
         const answer = await client.call(({ node }) => node.service(service)[name](input));
@@ -309,7 +311,7 @@ async function checkEnd(
 ): Promise<void> {
   const { run, service, consumed, hooks } = world;
   let behind: string[] = [];
-  for (const endMs = run.nowMs() + patienceMs; run.nowMs() < endMs; ) {
+  for (const endMs = run.nowMs() + patienceMs; run.nowMs() < endMs;) {
     const process = oneOf(run.random, processes);
     await within(process, async () => {
       const pace = { forMs: 1_000, pauseMs: 0 };

@@ -226,8 +226,10 @@ async function operate(run: Run, client: ModelClient, operator: Operator): Promi
   const listed = await client.call(({ node }) => node.failedMessages(service));
   if (listed.kind === 'done') operator.seen = [...operator.seen.slice(-3), ...listed.value];
   if (operator.seen.length === 0) return;
-  if (client.random.below(6) === 0)
-    return void (await client.call(({ node }) => retryAllTimers(node, service)));
+  if (client.random.below(6) === 0) {
+    await client.call(({ node }) => retryAllTimers(node, service));
+    return;
+  }
   const { id, input } = oneOf(client.random, operator.seen);
   const isRemoved = client.random.below(5) === 0;
   if (isRemoved) removed.add((input as Alarm).serial);

@@ -3,7 +3,12 @@
 
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { connect, createServer, type OutgoingHttpHeaders } from 'node:http2';
+import {
+  connect,
+  createServer,
+  type OutgoingHttpHeaders,
+  type ServerHttp2Stream,
+} from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
@@ -206,7 +211,7 @@ test('a caller that sends frames and answers no PINGs is disconnected (slow)', a
 
 test('a server that sends PINGs and reads no answers is given up (slow)', async (t) => {
   const { a, runUntil } = await proxied(t, 'each caller');
-  const server = createServer().on('stream', (stream) => {
+  const server = createServer().on('stream', (stream: ServerHttp2Stream) => {
     stream.on('error', () => {}).respond(grpc);
     stream.write(Buffer.alloc(5 * 8 * unsentSignalsMax));
     t.after(() => stream.session?.destroy());
@@ -219,7 +224,9 @@ test('a server that sends PINGs and reads no answers is given up (slow)', async 
 
 test('a stream that is reset as by nginx is reported with the limit of the body', async (t) => {
   const server = createServer().listen(0, '127.0.0.1');
-  server.on('stream', (stream) => stream.on('error', () => {}).destroy(new Error('too large')));
+  server.on('stream', (stream: ServerHttp2Stream) =>
+    stream.on('error', () => {}).destroy(new Error('too large')),
+  );
   await once(server, 'listening');
   const make = () => grpcTransport(unsecured);
   const bench = transportBench({

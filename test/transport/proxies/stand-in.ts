@@ -8,6 +8,7 @@ import {
   createServer,
   type Http2Session,
   type IncomingHttpHeaders,
+  type ServerHttp2Stream,
 } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import type { TestContext } from 'node:test';
@@ -35,7 +36,7 @@ export async function standIn(t: TestContext, target: string, habit: Habit): Pro
   };
   let silenceCount = 0;
   const server = createServer().on('session', kept);
-  server.on('stream', (near, headers) => {
+  server.on('stream', (near: ServerHttp2Stream, headers) => {
     near.on('error', () => {});
     proxy.requests.push(headers);
     if (near.destroyed) return;
@@ -72,7 +73,9 @@ export async function standIn(t: TestContext, target: string, habit: Habit): Pro
     endpoint,
     requests: [],
     openCount: 0,
-    silence: () => void silenceCount++,
+    silence: () => {
+      silenceCount += 1;
+    },
   };
   return proxy;
 }

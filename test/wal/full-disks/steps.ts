@@ -101,7 +101,7 @@ export const steps = {
 } satisfies Record<string, Step>;
 
 async function expectCounting(filled: FilledNode, random: Random, bytes: number): Promise<void> {
-  for (let restBytes = bytes; restBytes > 0; ) {
+  for (let restBytes = bytes; restBytes > 0;) {
     const byteCount = 1 + random.below(entryBytes);
     for (const name of counterNames) await expectWrite(name, () => filled.add(name, byteCount));
     restBytes -= counterNames.length * byteCount;

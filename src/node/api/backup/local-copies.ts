@@ -302,7 +302,7 @@ function logCopy(api: Api, partition: Partition, index: LogIndex): Omit<HeldCopy
   return {
     facts: { kind: 'log', index, term, timestamp: api.time.hybridClock.now(), baseIndex, baseTerm },
     async *chunks(start) {
-      for (let end = start; baseIndex + end < index; ) {
+      for (let end = start; baseIndex + end < index;) {
         if (!api.replicas.partitions.has(partitionId) || raft.log.compactedIndex > baseIndex)
           throw notCopiedError(partitionId, 'its log was removed or replaced meanwhile');
         const range = { partitionId, fromIndex: baseIndex + end + 1, endIndex: index + 1 };

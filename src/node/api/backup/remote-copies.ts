@@ -76,7 +76,7 @@ export async function holdRemoteCopy(
   const name = { partitionId: wanted.partitionId, holdId: takeRequestId(api.node) };
   const free = keepRenewing(api, peer, name);
   async function* chunks(first: number): AsyncGenerator<CopyPiece> {
-    for (let start = first; ; ) {
+    for (let start = first; ;) {
       const piece = await callWithRetries(work, peer, {
         topic: pieceTopic,
         request: { ...name, start },

@@ -323,7 +323,7 @@ export async function changeKeepingPlacement(
   const isPlaced = (id: PartitionId): boolean =>
     control.cluster.map.entries.has(id) && !isEverywhere(control.cluster.map, id);
   const rounds = [await changeWithNewPartitions(operation, firstGoal)];
-  for (let goal = firstGoal; (goal.substitutes?.size ?? 0) > 0; ) {
+  for (let goal = firstGoal; (goal.substitutes?.size ?? 0) > 0;) {
     const demoted = (await findNodes(operation)).nodes
       .filter(({ nodeId, role }) => role !== 'voter' && goal.substitutes?.has(nodeId))
       .map(({ nodeId, role }) => [nodeId, role] as const);

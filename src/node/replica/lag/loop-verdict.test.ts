@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../../../test/support/property-seed.ts';
 import { type BusyLeadership, loopVerdict } from './loop-verdict.ts';
 
@@ -94,7 +94,7 @@ const worlds = fc.record({
 });
 const size = { numRuns: 60 };
 
-test('under any load, a partition moves at most once in ten minutes, and downwards only after 30 s', () => {
+test('under any load, a partition moves at most once in ten minutes, and downwards only after 30 s', async () => {
   const property = fc.property(worlds, (world) => {
     let lastMs = -Infinity;
     for (const { atMs, busyMs, isDownwards } of movesIn(world)) {
@@ -103,21 +103,21 @@ test('under any load, a partition moves at most once in ten minutes, and downwar
       lastMs = atMs;
     }
   });
-  fc.assert(property, size);
+  await fc.assert(property, size);
 });
 
-test('a load that follows the leader, with gaps below ten minutes, moves the partition once', () => {
+test('a load that follows the leader, with gaps below ten minutes, moves the partition once', async () => {
   const property = fc.property(jobs(tenMinutesMs - 3 * stepMs), (following) => {
     assert.equal(movesIn({ priorities: [3, 3, 3], following }).length, 1);
   });
-  fc.assert(property, size);
+  await fc.assert(property, size);
 });
 
-test('no load moves a partition on which a leader task runs', () => {
+test('no load moves a partition on which a leader task runs', async () => {
   const property = fc.property(worlds, (world) => {
     assert.deepEqual(movesIn({ ...world, hasLeaderTask: true }), []);
   });
-  fc.assert(property, { numRuns: 20 });
+  await fc.assert(property, { numRuns: 20 });
 });
 
 const lasting = (delayMs: number): Job => ({ delayMs, busyMs: Infinity, pauseMs: 0 });

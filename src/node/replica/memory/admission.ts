@@ -125,7 +125,7 @@ function needsMemoryAt(
   { partitionIds, firstNewId }: Shortage,
   partition: Partition,
 ): boolean {
-  for (let { id } = partition; !partitionIds.has(id); ) {
+  for (let { id } = partition; !partitionIds.has(id);) {
     const origin = id < firstNewId ? undefined : replicas.cluster.map.entries.get(id)?.origin;
     if (origin?.kind === 'split' && origin.parentId < id) id = origin.parentId;
     else {

@@ -357,7 +357,7 @@ async function isAlreadyReceived(
   try {
     const reader = await snapshots.open(name, identity);
     try {
-      for (let at = 0; at < identity.byteLength; )
+      for (let at = 0; at < identity.byteLength;)
         at += (await reader.read(at, pieceBytesMax)).byteLength;
     } finally {
       await reader.close();

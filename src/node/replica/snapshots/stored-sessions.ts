@@ -49,7 +49,7 @@ async function sessionTableIn(
   // own it.
   const decoding = decodeSessionTable(new Uint8Array(first), data.byteLength);
   let sessionTable: SessionTable | undefined;
-  for (let step = decoding.next(); step.done !== true; ) {
+  for (let step = decoding.next(); step.done !== true;) {
     if (sessionTable !== undefined) await nextTurn(replicas.settings.clock);
     sessionTable = step.value;
     step = decoding.next((await pieces.next()).value);

@@ -131,7 +131,7 @@ export function within(entries: readonly Entry[], bytesMax: number): readonly En
  * @throws WAL_CORRUPT
  */
 export async function* storedPages(wal: Wal, range: ReadRange): AsyncGenerator<readonly Entry[]> {
-  for (let { fromIndex } = range; fromIndex < range.endIndex; ) {
+  for (let { fromIndex } = range; fromIndex < range.endIndex;) {
     const entries = await wal.read({ ...range, fromIndex });
     fromIndex = must(entries.at(-1), 'the log has the entries of the range').index + 1;
     yield entries;

@@ -37,7 +37,7 @@ export async function releaseKeys(
 ): Promise<number> {
   const data = encode(extendedCommandCodec, { kind: 'release', lease });
   const urgent = { ...options, _isUrgent: true };
-  for (let total = 0; ; ) {
+  for (let total = 0; ;) {
     const { result } = await node.replicate(partitionId, commandEntryType, data, urgent);
     const { count, after } = result as RangeDeleteResult;
     total += count;

@@ -66,7 +66,7 @@ async function sweep(state: Sweep): Promise<void> {
   for (const partitionId of node.partitionIds()) {
     const machine = machines.get(partitionId);
     if (!machine?.attachedLeases(undefined, 1).length || !node.isLeader(partitionId)) continue;
-    for (let after: string | undefined; !failedPartitions.has(partitionId) && !signal.aborted; ) {
+    for (let after: string | undefined; !failedPartitions.has(partitionId) && !signal.aborted;) {
       const leases = machine.attachedLeases(after, answeredKeysMax - page.length);
       for (const lease of leases) page.push({ partitionId, lease });
       if (page.length < answeredKeysMax) break;

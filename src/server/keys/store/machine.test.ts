@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import fc from 'fast-check';
+import * as fc from 'fast-check';
 import '../../../../test/support/property-seed.ts';
 import { MalformedBytesError } from '../../../base/bytes.ts';
 import { KommanderError } from '../../../base/errors.ts';
@@ -270,9 +270,9 @@ test('a range that is copied in memory gives the same bytes as one that is resto
   }
 });
 
-test('what is encoded is decoded again, for any key, value and condition (slow)', () => {
+test('what is encoded is decoded again, for any key, value and condition (slow)', async () => {
   const keys = fc.string({ unit: 'binary', minLength: 1, maxLength: 40 }).filter(isValidKey);
-  fc.assert(
+  await fc.assert(
     fc.property(
       keys,
       fc.uint8Array({ maxLength: 100 }),
@@ -288,8 +288,8 @@ test('what is encoded is decoded again, for any key, value and condition (slow)'
   );
 });
 
-test('bytes that are not a command throw a typed error and no other', () => {
-  fc.assert(
+test('bytes that are not a command throw a typed error and no other', async () => {
+  await fc.assert(
     fc.property(fc.uint8Array({ maxLength: 60 }), (bytes) => {
       try {
         decodeCommand(bytes);

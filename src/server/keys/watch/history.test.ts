@@ -48,7 +48,7 @@ test('a full history has the latest changes of every size whole, and refuses to 
   const kept: Change[] = [];
   for (const track of [history.trackOf(0), history.trackOf(1)]) {
     assert.equal(pageOf(track, { ...range, after: track.keptAfter - 1 }), undefined);
-    for (let after = track.keptAfter; after < track.version; ) {
+    for (let after = track.keptAfter; after < track.version;) {
       const page = pageOf(track, { ...range, after }) ?? assert.fail();
       kept.push(...page.changes);
       after = page.through;

@@ -93,7 +93,7 @@ export function idOf({ isReady, revision, issuer }: Watcher): string | undefined
 /** @param visit returns the end of the hashes that it has dealt with */
 function visitAll(watcher: Watcher, visit: (range: Hashes) => Promise<number>): Promise<void> {
   return askEach(watcher.source.owners(), async ({ fromHash: firstHash, endHash }) => {
-    for (let fromHash = firstHash; fromHash < endHash; ) {
+    for (let fromHash = firstHash; fromHash < endHash;) {
       watcher.stopController.signal.throwIfAborted();
       fromHash = await visit({ fromHash, endHash });
     }
@@ -151,7 +151,7 @@ async function* changeEvents(watcher: Watcher, ranges: Ranges): AsyncGenerator<s
 /** `fromHash` is the first hash with the lowest version. */
 function versionsIn(revision: Revision, range: Hashes) {
   const found = { fromHash: range.fromHash, lowest: Number.POSITIVE_INFINITY, highest: 0 };
-  for (let hash = range.fromHash; hash < range.endHash; ) {
+  for (let hash = range.fromHash; hash < range.endHash;) {
     const { endHash, value } = spanAt(revision, hash);
     if (value < found.lowest) [found.fromHash, found.lowest] = [hash, value];
     found.highest = Math.max(found.highest, value);

@@ -396,7 +396,7 @@ async function expectEqual(actual: MachineUnderTest, expected: MachineUnderTest)
 /** Cuts a list into pages of 1 … 20 items. */
 function randomBatchesOf<Item>(items: readonly Item[], random: Random): Item[][] {
   const pages: Item[][] = [];
-  for (let from = 0; from < items.length; ) {
+  for (let from = 0; from < items.length;) {
     const end = from + 1 + random.below(20);
     pages.push(items.slice(from, end));
     from = end;

@@ -64,7 +64,7 @@ export function defineReads(define: Rule<Store>): void {
       const entries = entriesFrom(index, 1, Array<string>(100).fill(payload));
       await write(store, { entries });
     }
-    for (let fromIndex = 1; fromIndex <= 3_000; ) {
+    for (let fromIndex = 1; fromIndex <= 3_000;) {
       const range = { partitionId: 1, fromIndex, endIndex: 3_001, bytesMax: 700_500 };
       const read = await store.wal.read(range);
       assert.equal(read.length, Math.min(700, 3_001 - fromIndex));

@@ -199,7 +199,7 @@ async function readAll(
 
 async function allOf(reader: SnapshotReader, byteLength: number): Promise<Uint8Array> {
   const bytes = new Uint8Array(byteLength);
-  for (let at = 0; at < byteLength; ) {
+  for (let at = 0; at < byteLength;) {
     const part = await reader.read(at, 1_000_000);
     assert.ok(part.byteLength > 0, 'a read within the snapshot gives something');
     bytes.set(part, at);

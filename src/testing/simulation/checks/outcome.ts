@@ -222,7 +222,7 @@ export async function checkStoredLog(
     return;
   const { order } = partitionRecord(world.safety, partitionId);
   const endIndex = log.lastIndex + 1;
-  for (let fromIndex = log.compactedIndex + 1; fromIndex < endIndex; ) {
+  for (let fromIndex = log.compactedIndex + 1; fromIndex < endIndex;) {
     const range = { partitionId, fromIndex, endIndex, bytesMax: logChunkBytes };
     const stored = await nodeProcess.layers.replicas.wal.read(range);
     for (const entry of stored) checkStoredEntry(world, nodeProcess, order, entry);

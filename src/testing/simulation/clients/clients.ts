@@ -450,7 +450,7 @@ export async function think(world: World, ms: number): Promise<void> {
   await pause(world, ms);
   // A trial (a long fault under which progress is checked) prolongs its lull for as long as it
   // lasts.
-  for (let endMs = 0; endMs < world.idleUntilMs; ) {
+  for (let endMs = 0; endMs < world.idleUntilMs;) {
     endMs = world.idleUntilMs;
     if (endMs > world.time.monotonicMs()) await pause(world, endMs - world.time.monotonicMs());
   }

@@ -87,10 +87,7 @@ export const faultKinds = {
 
 /** A failure, or a change by an operator, that the simulator can bring about during a run. */
 export type FaultKind =
-  | keyof typeof faultKinds
-  | FleetFaultKind
-  | keyof typeof rangeFaultKinds
-  | TrialKind;
+  keyof typeof faultKinds | FleetFaultKind | keyof typeof rangeFaultKinds | TrialKind;
 
 /**
  * Faults that count quorums among the initial nodes, so a run whose nodes change cannot have them.

@@ -39,7 +39,7 @@ export function planFaults(
   // A cluster forms only while all its first members run, which among faults a large one rarely
   // does.
   const formingMs = profile.startsLarge ? 2 * settings.electionMs : 0;
-  for (let atMs = formingMs + random.below(quietMsMax); atMs < durationMs * faultPhaseShare; ) {
+  for (let atMs = formingMs + random.below(quietMsMax); atMs < durationMs * faultPhaseShare;) {
     const number = faults.length;
     const kind = pick(weights, random.below(total));
     faults.push({ number, atMs, kind, random: randomStreamOf(seed, `fault ${number}`) });

@@ -152,7 +152,7 @@ function tryDamage(random: Random, files: SimulatedFiles): boolean {
 
 function recordsOf(bytes: Uint8Array, segmentNumber: number): ReadRecord[] {
   const records: ReadRecord[] = [];
-  for (let offset = 0; ; ) {
+  for (let offset = 0; ;) {
     const record = tryReadRecord(bytes, offset, segmentNumber);
     if (record === undefined) return records;
     // The mark of a clean close has no body.

@@ -257,7 +257,7 @@ function blocksOf(from: number, end: number): number[] {
 /** Keeps none, all, or a random choice of the sectors that were written since the last sync. */
 function loseUnsynced(file: SimulatedFile, random: Random, fate: UnsyncedFate): void {
   for (const { position, bytes } of file.unsynced) {
-    for (let at = 0; at < bytes.byteLength; ) {
+    for (let at = 0; at < bytes.byteLength;) {
       const sectorEnd = (Math.floor((position + at) / sectorBytes) + 1) * sectorBytes - position;
       const end = Math.min(bytes.byteLength, sectorEnd);
       const isKept = fate === 'torn' ? random.below(2) === 0 : fate === 'kept';

@@ -83,7 +83,7 @@ async function shrinkTime(
   // violation.
   const durationMs = Math.ceil((foundMs + 1) / faultPhaseShare);
   if (durationMs < best().durationMs) await stillFails({ ...best(), durationMs });
-  for (let halfMs = Math.ceil(best().durationMs / 2); halfMs > 500; ) {
+  for (let halfMs = Math.ceil(best().durationMs / 2); halfMs > 500;) {
     if (!(await stillFails({ ...best(), durationMs: halfMs }))) break;
     halfMs = Math.ceil(halfMs / 2);
   }
@@ -91,7 +91,7 @@ async function shrinkTime(
 
 /** Leaves out halves, quarters, … of the faults (delta debugging). */
 async function shrinkFaults(best: () => Smaller, stillFails: Try): Promise<void> {
-  for (let parts = 2; best().onlyFaults.length > 0; ) {
+  for (let parts = 2; best().onlyFaults.length > 0;) {
     const faults = best().onlyFaults;
     const size = Math.ceil(faults.length / parts);
     let isSmaller = false;

@@ -74,7 +74,7 @@ export function problemOf(thrown: unknown): Problem {
     typeof text === 'string' ? text.slice(0, 100) : undefined;
   try {
     const texts: string[] = [];
-    for (let each = thrown; texts.length < 4 && (each ?? texts[0] === undefined); ) {
+    for (let each = thrown; texts.length < 4 && (each ?? texts[0] === undefined);) {
       const { message = each, cause } = Object(each) as { message?: unknown; cause?: unknown };
       if (texts.length === 0 || typeof message === 'string') texts.push(String(message));
       each = message === each ? undefined : cause;

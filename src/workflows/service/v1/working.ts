@@ -27,7 +27,7 @@ export function take(turn: Turn, { workflows, count, leaseMs }: Take): Taken {
   const { runs, lines } = turn.shard;
   const queues = workflows.flatMap((name) => lines.get(name)?.ready ?? []);
   const claims: Claim[] = [];
-  for (let size = 0; ; ) {
+  for (let size = 0; ;) {
     let oldest: Run | undefined;
     for (const [key = ''] of queues) {
       const run = runs.get(key);

@@ -257,7 +257,9 @@ export class SingleCopy {
     const arrived = Promise.all([this.#channels.get(channel), this.#delay()]);
     this.#channels.set(
       channel,
-      arrived.then(() => void (this.#transits.delete(transit) && arrive())),
+      arrived.then(() => {
+        if (this.#transits.delete(transit)) arrive();
+      }),
     );
   }
 }

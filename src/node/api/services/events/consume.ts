@@ -53,7 +53,7 @@ async function runUntilAborted(work: ConsumerContext): Promise<void> {
   const { access } = work;
   const { limits } = work.subscription;
   const report = reporterOf(work);
-  for (let error: unknown; !limits.signal?.aborted; ) {
+  for (let error: unknown; !limits.signal?.aborted;) {
     try {
       if (error !== undefined) await new Journals(access, limits).pause(restartMs);
       await runPool(work, report);

@@ -178,7 +178,7 @@ async function* pagesOfAllKeys(
 ): AsyncGenerator<Step, never> {
   const { access, alarms, limits } = subscription;
   try {
-    for (let isUpToDate = isNew; ; ) {
+    for (let isUpToDate = isNew; ;) {
       const range = await alarms.next(limits.signal);
       await turnForPage(access, isUpToDate);
       const page = await readPage(subscription, range, 'records');
@@ -245,7 +245,7 @@ async function* pagesOfOneKey(
       const earlierWatch = watching?.watches[0];
       await journals.withRetries(restartWatch);
       journals.noteIndex(currentWatch().range.partitionId, currentWatch().index);
-      for (let page: ReadPage | undefined; !page?.isLast; ) {
+      for (let page: ReadPage | undefined; !page?.isLast;) {
         // A watch that has gone on has missed nothing.
         const isCurrent = earlierWatch === undefined ? isNew : currentWatch() === earlierWatch;
         await turnForPage(access, page === undefined && isCurrent);

@@ -83,8 +83,7 @@ interface LiveQueryInput {
 
 /** `text` is the result of `encodeValue`. Only `combine` can make an answer that has no text. */
 export type SharedAnswer =
-  | { readonly text: string }
-  | { readonly text?: undefined; readonly value: unknown };
+  { readonly text: string } | { readonly text?: undefined; readonly value: unknown };
 
 interface Reader {
   /** The answer that the reader got last. */

@@ -104,7 +104,7 @@ export async function settledBlockBytes(): Promise<number> {
 async function freePending(): Promise<void> {
   while (pendingFrees.length > 0) {
     await nextTurn();
-    for (let bytes = 0; bytes < freedBytesPerTurn && pendingFrees.length > 0; ) {
+    for (let bytes = 0; bytes < freedBytesPerTurn && pendingFrees.length > 0;) {
       const block = pendingFrees.at(-1)?.pop();
       // Small blocks take time too.
       bytes += 512 + (block?.capacity ?? 0);

@@ -51,7 +51,7 @@ export class TableView implements Reader {
     const saved = this.#originals.cursor(this.from);
     const both = [saved, present];
     let byteLength = 0;
-    for (let skippedCount = 0; byteLength < pieceBytes && skippedCount < skippedKeysMax; ) {
+    for (let skippedCount = 0; byteLength < pieceBytes && skippedCount < skippedKeysMax;) {
       const next = lowestOf(both);
       if (next === undefined) break;
       if (next === present) {
