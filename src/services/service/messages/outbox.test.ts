@@ -63,7 +63,7 @@ test('a page names the receivers that this node has, and the watched messages th
 });
 
 test('a message with an asynchronous schema is left to a request of its own', async () => {
-  const validate = async (value: unknown) => ({ value: [value] });
+  const validate = async (value: unknown) => ({ value: [value].flat() });
   const input = { '~standard': { version: 1, vendor: 'test', validate } } as const;
   const bank = messageStore({ commands: { pay: command({ input }, () => {}) } });
   append(bank, 1, { name: '' });
