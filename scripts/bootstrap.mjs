@@ -1,9 +1,9 @@
-// What every command of package.json needs first: installed packages, a Node that runs TypeScript,
-// a build. Plain JavaScript for Node 20, because on a fresh clone there is nothing else. All of its
-// talk goes to stderr: stdout belongs to the command.
+// What every command of package.json needs first: installed packages and a build. It is plain
+// JavaScript, so that a Node.js which is too old can say so. All of its talk goes to stderr: stdout
+// belongs to the command.
 
 import { spawn, spawnSync } from 'node:child_process';
-import { existsSync, mkdirSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, rmSync } from 'node:fs';
 import { constants } from 'node:os';
 import path from 'node:path';
 import process from 'node:process';
@@ -17,6 +17,10 @@ const orphanPollMs = 500;
 const isWindows = process.platform === 'win32';
 const nodeName = isWindows ? 'node.exe' : 'node';
 const packagedNode = path.join(root, 'node_modules/node/bin', nodeName);
+
+const nodeVersionMin = Number(/\d+/.exec(manifestIn('.')?.engines?.node ?? ''));
+if (Number.parseInt(process.versions.node, 10) < nodeVersionMin)
+  fail(`this is Node.js ${process.versions.node}: install Node.js ${nodeVersionMin} or newer`);
 
 /** Installs the locked packages, with those of the workspace `tools`, unless they are all there. */
 export function install() {
@@ -96,7 +100,7 @@ export function build() {
 /** The projects of the compiler that lead to all of the package. */
 const packageProjects = ['src/cli', 'src/dashboard', 'src/sqlite', 'src/testing'];
 
-/** Compiles `src/` to `dist/` with the packages that are there. Any Node can do it. */
+/** Compiles `src/` to `dist/` with the packages that are there. */
 export function compile() {
   const steps = [
     [tool('typescript', 'tsc'), '-b', ...packageProjects],
@@ -108,44 +112,10 @@ export function compile() {
 /** @type {string | undefined} */
 let chosenNode;
 
-/** The Node that runs the project: the one among the tools, else this one, else a fetched one. */
+/** The Node that runs the project: the one among the tools, else this one. */
 export function nodePath() {
-  chosenNode ??= canRun(packagedNode) ? packagedNode : ownOrFetchedNode();
+  chosenNode ??= canRun(packagedNode) ? packagedNode : process.execPath;
   return chosenNode;
-}
-
-function ownOrFetchedNode() {
-  const { node: version } = process.versions;
-  const [major = 0, minor = 0] = version.split('.').map(Number);
-  // As `engines` of package.json.
-  if ((major === 22 && minor >= 18) || (major === 24 && minor >= 4) || major >= 26)
-    return process.execPath;
-  const wanted = manifestIn('tools')?.devDependencies?.node;
-  // `npm ci` empties this folder, so the tools leave no second copy.
-  const fetched = path.join(root, `node_modules/.cache/node-${wanted}`, nodeName);
-  const problem = `the library does not run on Node.js ${version}`;
-  if (!existsSync(fetched))
-    step(`${problem}: downloading ${wanted} into this folder`, () => fetchNode(wanted, fetched));
-  if (canRun(fetched)) return fetched;
-  return fail(`${problem}, and no packaged Node.js could be run here: install Node.js 24`);
-}
-
-/**
- * Takes only the program from the package that the script of the package `node` would install.
- *
- * @param {string | undefined} version
- * @param {string} program does not exist afterwards if npm has failed
- */
-function fetchNode(version, program) {
-  const { platform, arch } = process;
-  const system = isWindows ? `win-${arch === 'ia32' ? 'x86' : arch}` : `${platform}-${arch}`;
-  const name = `${system === 'darwin-arm64' ? 'node-bin' : 'node'}-${system}`;
-  const place = path.join(path.dirname(program), 'download');
-  mkdirSync(place, { recursive: true });
-  writeFileSync(path.join(place, 'package.json'), '{}');
-  if (npm(['install', `${name}@${version}`, '--ignore-scripts'], place))
-    renameSync(path.join(place, 'node_modules', name, 'bin', nodeName), program);
-  rmSync(place, { recursive: true });
 }
 
 /**
@@ -295,7 +265,8 @@ function quietly(command, args, options) {
 /**
  * @param {string} folder from the project's root
  * @returns {{ version?: string, bin?: string | Record<string, string>, dependencies?:
- *   Record<string, string>, devDependencies?: Record<string, string> } | undefined}
+ *   Record<string, string>, devDependencies?: Record<string, string>, engines?: { node: string } }
+ *   | undefined}
  */
 function manifestIn(folder) {
   const file = path.join(root, folder, 'package.json');

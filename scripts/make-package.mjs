@@ -1,5 +1,5 @@
 // The second half of a build: makes the files in `dist` from the compiler's in `dist/.modules`,
-// which are not published. Plain JavaScript for Node 20.
+// which are not published.
 
 import { createHash } from 'node:crypto';
 import {

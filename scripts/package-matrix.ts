@@ -1,7 +1,7 @@
 // `npm run test:package [-- NODE_VERSION | esbuild | tsx | bun | deno | PART …]`: npm installs
 // the package as users do, from a packed file, with its optional packages and without, and from
-// Git. There the README's examples run on the oldest versions of Node.js that `engines` admits and
-// on the newest of each line, and a larger program with each toolchain. Of the parts,
+// Git. There the README's examples run on the oldest Node.js that `engines` admits and on the
+// newest, and a larger program with each toolchain. Of the parts,
 // `guides` runs the examples that need Fastify, Vitest or Jest, `example` kills the leader of
 // examples/replicated-log.ts, and `pnpm` and `start` run the README's commands on a fresh clone.
 // `readme` runs its examples from the packed file on this Node.js alone.
@@ -24,7 +24,7 @@ import { installedCommand, quiet } from './installed-command.ts';
  */
 const downloadBytesMax = 100_000_000;
 
-const nodeVersions = ['22.18.0', '22', '24.4.0', '24', '26'];
+const nodeVersions = ['26.0.0', '26'];
 const pnpmVersion = '12.31.0';
 const parts = ['readme', 'guides', 'example', 'pnpm', 'start'];
 
@@ -65,8 +65,8 @@ try {
   if (chosen.includes('pnpm')) await tryPnpm();
   if (chosen.includes('start')) {
     const programs = {
-      supported: installedCommand('node', '22.18.0'),
-      old: installedCommand('node', '20'),
+      supported: installedCommand('node', '26.0.0'),
+      old: installedCommand('node', '24'),
     };
     // As Git for Windows does by default.
     const clone = freshClone('--config', 'core.autocrlf=true');

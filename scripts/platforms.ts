@@ -10,9 +10,6 @@ import { inDirectory } from '../test/support/pages.ts';
 import { build, fail } from './bootstrap.mjs';
 import { foreignNode } from './installed-command.ts';
 
-/** Node.js 24 does not start under Wine 8. */
-const windowsVersion = '22.23.3';
-
 const parts = ['windows', 'arm', 'mixed'];
 const chosen = process.argv.length > 2 ? process.argv.slice(2) : parts;
 
@@ -39,7 +36,7 @@ for (const part of chosen) {
 async function* trialsOf(part: string, directory: string): AsyncGenerator<string> {
   using platform =
     part === 'windows'
-      ? underWine(foreignNode('win-x64', windowsVersion))
+      ? underWine(foreignNode('win-x64', process.versions.node))
       : underQemu(foreignNode('linux-arm64', process.versions.node));
   if (part !== 'mixed') yield* readmeTrials(directory, platform);
   yield* clusterTrials(directory, {

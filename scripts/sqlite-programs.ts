@@ -19,7 +19,7 @@ export function programTexts(root: string): string {
       write: false,
       platform: 'node',
       format: 'cjs',
-      target: 'node22',
+      target: 'node26',
       minifyWhitespace: true,
     });
     const text = JSON.stringify(outputFiles[0]?.text);

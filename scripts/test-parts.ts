@@ -4,7 +4,7 @@
 import process from 'node:process';
 import { installedCommand } from './installed-command.ts';
 import { hasSlowTests, isSlowFile, slowMark, testFiles, testProcesses } from './test-processes.mjs';
-import { prepareRunner, watchdogOption } from './test-runner.mjs';
+import { prepareRunner } from './test-runner.mjs';
 
 /** A program and its arguments. */
 type Command = readonly [string, ...string[]];
@@ -16,8 +16,8 @@ export interface Part {
   command(): Command;
 }
 
-/** The oldest Node.js that the package admits, and the newest. */
-const [oldestNode, newestNode] = ['22.18.0', '26.15.1'];
+/** The oldest Node.js that the package admits. */
+const oldestNode = '26.0.0';
 
 /**
  * The slow files of the gate, by the starts of their paths; the others run nightly. The gate has a
@@ -94,8 +94,7 @@ export const gateParts: readonly Part[] = [
 export const nightlyParts: readonly Part[] = [
   tests('nightly-files'),
   tests('compiler', '--test-concurrency=1'),
-  onNode(oldestNode, '--import=./test/support/using-declarations.ts'),
-  onNode(newestNode, watchdogOption),
+  onOldestNode('oldest-node'),
   program('search', 'test/raft/search/main.ts', '3'),
   program('compare-releases', 'test/compatibility/comparison/main.ts'),
   program('accidents', 'scripts/accidents.ts'),
@@ -104,7 +103,7 @@ export const nightlyParts: readonly Part[] = [
   program(
     'package',
     'scripts/package-matrix.ts',
-    ...[oldestNode, newestNode, 'guides', 'pnpm', 'start', 'example'],
+    ...[oldestNode, 'guides', 'pnpm', 'start', 'example'],
   ),
 ];
 
@@ -118,21 +117,19 @@ function tests(name: string, ...options: readonly string[]): Part {
     name,
     files,
     command() {
-      const runner = [...prepareRunner(), watchdogOption, ...options];
+      const runner = [...prepareRunner(), ...options];
       return [process.execPath, ...runner, ...testProcesses(files, name)];
     },
   };
 }
 
-function onNode(version: string, option: string): Part {
-  const name = `node-${version.split('.')[0]}`;
+function onOldestNode(name: string): Part {
   return {
     name,
     command() {
       const files = testFiles().filter((file) => runtimeFiles.some((each) => each.test(file)));
-      // In Node.js 22 the time limit is that of a whole process.
-      const options = [...prepareRunner(1_800_000), option];
-      return [installedCommand('node', version), ...options, ...testProcesses(files, name)];
+      const node = installedCommand('node', oldestNode);
+      return [node, ...prepareRunner(), ...testProcesses(files, name)];
     },
   };
 }

@@ -1,7 +1,6 @@
 // Which test files a run has, and which of them run in one process. Each process loads the sources
 // that it tests, which takes longer than most test files do: those of one folder load about the
-// same, and share it, along with the code that V8 has optimised. Plain JavaScript for Node 20, like
-// all that `npm test` needs first.
+// same, and share it, along with the code that V8 has optimised.
 
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import path from 'node:path';

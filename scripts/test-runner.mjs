@@ -8,9 +8,6 @@ import { root } from './bootstrap.mjs';
 /** One more than processors: many tests wait for real time-outs, disks and processes. */
 const processesAtOnce = availableParallelism() + 1;
 
-/** Ends test processes that hang. Node.js 22 lacks this option. */
-export const watchdogOption = '--test-global-setup=./scripts/test-watchdog.mjs';
-
 /**
  * Sets the variables that the runner and its tests inherit.
  *
@@ -27,6 +24,8 @@ export function prepareRunner(timeoutMs = 300_000, reporter = './scripts/test-re
   process.env.TEST_HANG_MS ??= String(timeoutMs + 180_000);
   return [
     '--test',
+    // It ends test processes that hang.
+    '--test-global-setup=./scripts/test-watchdog.mjs',
     '--import=./test/support/plain-imports.ts',
     '--import=./test/support/property-seed.ts',
     '--import=./test/support/cluster-seed.ts',

@@ -4,7 +4,7 @@
 // size (`test/support/test-size.ts`), from a new seed each time.
 
 import process from 'node:process';
-import { become, build, install, nodePath, note } from './bootstrap.mjs';
+import { become, build, install, note } from './bootstrap.mjs';
 import {
   filesInFolder,
   isSlowFile,
@@ -14,7 +14,7 @@ import {
   testFiles,
   testProcesses,
 } from './test-processes.mjs';
-import { prepareRunner, watchdogOption } from './test-runner.mjs';
+import { prepareRunner } from './test-runner.mjs';
 
 const isSoak = process.argv[2] === 'soak';
 const args = process.argv.slice(isSoak ? 3 : 2);
@@ -44,15 +44,10 @@ const named = [
 const selected = selection();
 if (areFolders && !needBuild(named)) install();
 else build();
-// Where the packaged Node.js cannot run, as on Alpine, the system's may be 22. It has neither
-// `using` nor a place for the watchdog, and its time limit is that of a whole process.
-const isNode22 = nodePath() === process.execPath && process.versions.node.startsWith('22.');
-const usualTimeoutMs = isNode22 ? 600_000 : undefined;
 // Our own reporter has no table of coverage.
 const isBrief = isQuick && !options.includes('--experimental-test-coverage');
 become([
-  ...prepareRunner(isSoak ? 7_200_000 : usualTimeoutMs, isBrief ? undefined : 'spec'),
-  isNode22 ? '--import=./test/support/using-declarations.ts' : watchdogOption,
+  ...prepareRunner(isSoak ? 7_200_000 : undefined, isBrief ? undefined : 'spec'),
   ...options,
   ...selected,
 ]);

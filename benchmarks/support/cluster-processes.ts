@@ -35,7 +35,7 @@ export function compile(
   { from, to }: { readonly from: string; readonly to: string },
 ): void {
   const options =
-    '--ignoreConfig --noCheck --target es2024 --module nodenext --rewriteRelativeImportExtensions';
+    '--ignoreConfig --noCheck --target es2025 --module nodenext --rewriteRelativeImportExtensions';
   const places = ['--rootDir', from, '--outDir', to];
   execFileSync(join(root, 'node_modules/.bin/tsc'), [...options.split(' '), ...places, ...files]);
 }

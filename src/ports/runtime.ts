@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import process from 'node:process';
 
 export interface Runtime {
-  /** Such as `Node.js 24.1.0 with SQLite 3.50.0 on linux x64 with glibc 2.36`. */
+  /** Such as `Node.js 26.0.0 with SQLite 3.51.3 on linux x64 with glibc 2.36`. */
   readonly name: string;
   /** The name without the C library, which stored records may have in place of `name`. */
   readonly shortName: string;

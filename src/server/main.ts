@@ -4,19 +4,12 @@
 // start. For a module of a project, the project's own copy of the package runs the command.
 
 import { pathToFileURL } from 'node:url';
-import { releaseVersion } from '../base/release.ts';
+import { oldNodeText, releaseVersion } from '../base/release.ts';
 import { importOwn } from './own-modules.ts';
 import { takeSignals, yieldSignals } from './serve/signals.ts';
 
-const nodeVersionMin = [22, 18] as const;
 /** The commands that load modules of the application. */
 const withModules = ['freeze', 'serve'];
-
-function isSupported(version: string): boolean {
-  const [major = 0, minor = 0] = version.split('.').map(Number);
-  const [majorMin, minorMin] = nodeVersionMin;
-  return major > majorMin || (major === majorMin && minor >= minorMin);
-}
 
 /**
  * Runs the project's own copy of the package, if there is one. It runs in this process, so that a
@@ -40,10 +33,9 @@ async function tryHandOver(): Promise<boolean> {
 
 if (process.argv[2] === 'serve') takeSignals();
 
-if (!isSupported(process.versions.node)) {
-  process.stderr.write(
-    `kommander needs Node.js ${nodeVersionMin.join('.')} or newer; this is ${process.versions.node} (${process.execPath})\n`,
-  );
+const refusal = oldNodeText(process.versions.node);
+if (refusal !== undefined) {
+  process.stderr.write(`${refusal} (${process.execPath})\n`);
   process.exitCode = 1;
 } else if (!(await tryHandOver())) {
   const { runCommandLine } = await importOwn(() => import('../cli/command-line.ts'));

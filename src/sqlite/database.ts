@@ -11,7 +11,6 @@ import { noteFile } from '../base/migration-files.ts';
 import { onRejection } from '../base/thenables.ts';
 import type { CompilableQuery, Database, SqlChanges, Statement } from './api.ts';
 import type { Connection, Prepared, Scope } from './connection.ts';
-import { portableValues } from './numbered-parameters.ts';
 import {
   configuredStatement,
   type RowFormat,
@@ -50,7 +49,7 @@ export function databaseOf(current: () => Connection | undefined): Database {
       return runBy(runner, method, selectOf(sql, given, rowFormat)) as never;
     return connection.timedAttempt(sql, () => {
       const prepared = connection.prepareCached(sql, connection.scope.role);
-      const run = (): unknown => execute(prepared, method, boundValues(sql, given), rowFormat);
+      const run = (): unknown => execute(prepared, method, given.map(bound), rowFormat);
       return prepared.setsSequence ? guardingSequences(connection, run) : run();
     }) as never;
   }
@@ -63,7 +62,7 @@ export function databaseOf(current: () => Connection | undefined): Database {
     );
     if (prepared.effect !== 'read') throw new TypeError('iterate() only reads; use all()');
     const rows = connection.attempt(sql, () =>
-      configuredStatement(prepared, rowFormat).iterate(...boundValues(sql, given)),
+      configuredStatement(prepared, rowFormat).iterate(...given.map(bound)),
     );
     return {
       next() {
@@ -160,7 +159,7 @@ function selectOf(
   given: BindValues,
   { readsBigInts, returnsArrays }: RowFormat,
 ): Select {
-  return { sql, values: boundValues(sql, given).map(copiedValue), readsBigInts, returnsArrays };
+  return { sql, values: given.map(bound).map(copiedValue), readsBigInts, returnsArrays };
 }
 
 /** Copies byte arrays, because a runner may use a value after the query's code has modified it. */
@@ -241,10 +240,6 @@ function checkedSynchronous<Result>(result: Result): Result {
 function narrowed(integer: number | bigint): number | bigint {
   const number = Number(integer);
   return Number.isSafeInteger(number) ? number : integer;
-}
-
-function boundValues(sql: string, given: BindValues): SQLInputValue[] {
-  return portableValues(sql, given.map(bound));
 }
 
 function bound(value: unknown, position: number): SQLInputValue {

@@ -1,15 +1,9 @@
-// Counts the parameters of a statement as SQLite does, and binds numbered ones such as `?1` in the
-// same way on every Node.js. Before 22.20 and 24.7, node:sqlite treats `?1` as a name, and so gives
-// it none of the values that are passed by position.
+// Names and counts the parameters of a statement as SQLite does, also numbered ones such as `?1`.
 
-import type { SQLInputValue } from 'node:sqlite';
-import { loadSqlite, sqliteCodeOf } from '../wal/directory/node-sqlite.ts';
 import { isSign, statementsOf, wordOf } from './sql.ts';
 
 /** SQLite's own limit. Many more would overflow the stack of every replica. */
 export const parametersMax = 32_766;
-
-let bindsNumbers: boolean | undefined;
 
 /** The name of each parameter, in the order of their numbers. A plain `?` has none. */
 export function parameterNames(sql: string): (string | undefined)[] {
@@ -29,33 +23,4 @@ export function parameterNames(sql: string): (string | undefined)[] {
     }
   }
   return Array.from(names);
-}
-
-/** The arguments with which this Node.js binds the values as the latest versions do. */
-export function portableValues(sql: string, given: SQLInputValue[]): SQLInputValue[] {
-  bindsNumbers ??= canBindNumbers();
-  if (bindsNumbers || !/\?\d/.test(sql)) return given;
-  const [first] = given;
-  const hasNamed = typeof first === 'object' && first !== null && !ArrayBuffer.isView(first);
-  const named: Record<string, SQLInputValue> = hasNamed ? { ...(first as object) } : {};
-  const positions = parameterNames(sql).filter((name) => name?.startsWith('?') ?? true);
-  const unnamed: SQLInputValue[] = [];
-  for (const [at, value] of given.slice(hasNamed ? 1 : 0).entries()) {
-    const name = positions[at];
-    if (name === undefined) unnamed.push(value);
-    else named[name] = value;
-  }
-  return [named as never, ...unnamed];
-}
-
-function canBindNumbers(): boolean {
-  const database = new (loadSqlite().DatabaseSync)(':memory:');
-  try {
-    return database.prepare('SELECT ?1').get(1) !== undefined;
-  } catch (error) {
-    if (sqliteCodeOf(error) === undefined) throw error;
-    return false;
-  } finally {
-    database.close();
-  }
 }

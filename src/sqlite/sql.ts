@@ -1,6 +1,6 @@
 // Reads the application's SQL just far enough to divide it into statements, and to refuse those
 // that would break the atomicity of a command or let replicas differ. It guards against mistakes,
-// not against a program that wants to do harm. SQLite's authorizer is missing in Node.js 22.
+// not against a program that wants to do harm.
 
 import { withNotes } from '../base/error-notes.ts';
 import { withoutMarkers } from '../base/migration-files.ts';

@@ -162,7 +162,7 @@ interface TemporalApi {
   };
 }
 
-/** Node.js has `Temporal` from version 26 on. */
+/** A build of Node.js may lack `Temporal`. */
 function wrapTemporal(): void {
   const { Temporal } = globalThis as { Temporal?: TemporalApi };
   if (Temporal === undefined) return;

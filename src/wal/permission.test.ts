@@ -1,5 +1,4 @@
-// A store under Node.js's permission model. It forbids the sync of a plain descriptor from version
-// 22.23 on, and every sync in 24.24 and 26.15.
+// A store under Node.js's permission model. Later releases, such as 26.15, forbid every sync.
 
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';

@@ -133,8 +133,16 @@ test('a descriptor names a snapshot that a store could have', () => {
 });
 
 test('what a manifest or an option file says is shown, however deep it is', () => {
-  const manifest = textSample(`{"format":${deepJson}}`);
-  assert.throws(() => decodeManifest(manifest), { code: 'BACKUP_CORRUPT', message: /levels/ });
+  // V8 writes lists of any depth, but not objects with numbers as keys.
+  const numbered = `${'{"0":'.repeat(30_000)}1${'}'.repeat(30_000)}`;
+  for (const [text, message] of [
+    [deepJson, /"format": \[{100}\. /],
+    [numbered, /levels/],
+  ] as const)
+    assert.throws(() => decodeManifest(textSample(`{"format":${text}}`)), {
+      code: 'BACKUP_CORRUPT',
+      message,
+    });
   const sources = { flags: { config: 'k.json' }, environment: {} };
   assert.throws(() => readServeOptions({ ...sources, readText: () => `{"wal":${deepJson}}` }), {
     code: 'INVALID_OPTION',

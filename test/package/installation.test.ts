@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { createRequire } from 'node:module';
 import { test } from 'node:test';
+import { nodeVersionMin } from '../../src/base/release.ts';
 import { readmeCommand, readmeExamples } from '../support/packed-package.ts';
 import { filesLike, read } from '../support/pages.ts';
 
@@ -14,8 +15,7 @@ interface LockedPackage {
 
 const semver = createRequire(import.meta.url)('semver') as {
   subset(range: string, wider: string): boolean;
-  satisfies(version: string, range: string): boolean;
-  minVersion(range: string): { readonly major: number; readonly minor: number };
+  minVersion(range: string): { readonly major: number };
 };
 
 const { engines, devDependencies } = JSON.parse(read('package.json')) as {
@@ -34,19 +34,12 @@ test('every dependency admits the versions of Node.js that the package admits', 
 });
 
 test('pages and messages name the versions of Node.js that the package admits', () => {
-  const { major, minor } = semver.minVersion(engines.node);
-  const excluded = Array.from({ length: 20 }, (_, at) => major + 1 + at).flatMap((line) => {
-    const admitted = (each: number) => semver.satisfies(`${line}.${each}.0`, engines.node);
-    const first = Array.from({ length: 50 }, (_, at) => at).find(admitted);
-    if (first === undefined) return `${line}`;
-    return first === 0 ? [] : `${line}.0 to ${line}.${first - 1}`;
-  });
-  const listed = new Intl.ListFormat('en', { type: 'disjunction' }).format(excluded);
-  const wanted = `Node.js ${major}.${minor} or newer (not ${listed})`;
-  const named = filesLike(['README.md', 'docs/**/*.md', 'src/wal/directory/node-sqlite.ts'])
+  const { major } = semver.minVersion(engines.node);
+  const wanted = `Node.js ${major} or newer`;
+  const named = filesLike(['README.md', 'docs/**/*.md', 'CONTRIBUTING.md', 'examples/README.md'])
     .map((file) => ({ file, text: read(file).replaceAll('\n', ' ') }))
     .flatMap(({ file, text }) =>
-      [...text.matchAll(/Node\.js 22\.\d+ or newer(?: \(.*?\))?/g)].map(([said]) => ({
+      [...text.matchAll(/Node\.js [\d.]+ or newer/g)].map(([said]) => ({
         file,
         said,
       })),
@@ -56,7 +49,7 @@ test('pages and messages name the versions of Node.js that the package admits', 
     named.filter(({ said }) => said !== wanted),
     [],
   );
-  assert.ok(read('src/server/main.ts').includes(`nodeVersionMin = [${major}, ${minor}]`));
+  assert.equal(engines.node, `>=${nodeVersionMin}.0.0`);
 });
 
 test('an installation from Git fetches no development package that the build does not need', () => {

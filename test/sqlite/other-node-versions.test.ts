@@ -24,9 +24,7 @@ test('a state in SQLite is refused on a SQLite before 3.50.2, which loses writes
   for (const version of ['3.9.9', '3.49.1', '3.50.0', '3.50.1'])
     assert.throws(defineOn(version), {
       code: 'MISSING_DEPENDENCY',
-      message: new RegExp(
-        `has SQLite ${version}, .* Use Node.js 22.18 or newer \\(not 23, 24.0 to`,
-      ),
+      message: new RegExp(`has SQLite ${version}, .* Use an official build of Node.js 26 or newer`),
     });
   // Without a listed version, SQLite itself is asked.
   for (const version of ['3.50.2', '3.51.0', '3.100.0', '4.0.0', undefined]) defineOn(version)();

@@ -27,20 +27,15 @@ export function* freshCloneProblems(
     },
     'npm start installs neither tools nor a Node.js, and says what it does'() {
       assert.match(start(nodes.supported), /installing .* compiling /s);
-      assert.deepEqual(['node', 'node-oldest', '@biomejs', '.cache'].filter(has), []);
+      assert.deepEqual(['node', 'node-oldest', '@biomejs'].filter(has), []);
     },
-    'npm start downloads a Node.js if that of the system is too old, and only once'() {
-      assert.match(start(nodes.old), /downloading/);
-      assert.doesNotMatch(start(nodes.old), /installing|downloading/);
+    'npm start says what to do if the Node.js of the system is too old'() {
+      assert.throws(() => start(nodes.old), /this is Node\.js 24.*: install Node\.js 26 or newer/);
     },
     'npm test works after npm start, and the reverse'() {
-      test(nodes.old, 'time');
-      assert.deepEqual(['node/bin/node', 'node-oldest/bin/node', '.cache'].map(has), [
-        true,
-        true,
-        false,
-      ]);
-      assert.doesNotMatch(start(nodes.old), /installing|downloading/);
+      test(nodes.supported, 'time');
+      assert.deepEqual(['node/bin/node', 'node-oldest/bin/node'].map(has), [true, true]);
+      assert.doesNotMatch(start(nodes.supported), /installing/);
     },
     "both use the system's Node.js if the packaged one cannot run, and need no RocksDB"() {
       // The next installation then leaves a program that fails, as on a system with an old glibc.
@@ -54,7 +49,7 @@ export function* freshCloneProblems(
       rmSync(path.join(clone, 'node_modules/@nxtedition/rocksdb'), { recursive: true });
       const quickTests = 'wal/rocksdb wal/directory --test-skip-pattern=[(]slow[)]';
       const tested = test(nodes.supported, quickTests);
-      assert.doesNotMatch(tested + start(nodes.supported), /installing|downloading/);
+      assert.doesNotMatch(tested + start(nodes.supported), /installing/);
     },
   };
   for (const [what, check] of Object.entries(steps)) {

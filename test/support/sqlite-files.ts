@@ -10,7 +10,7 @@ import { isKommanderError } from '../../src/base/errors.ts';
 import type { PartitionWrite, Wal, WalBatch } from '../../src/ports/wal.ts';
 import { type Entry, EntryKind } from '../../src/raft/types.ts';
 import { laidOut, numbered } from '../../src/testing/contracts/wal/model.ts';
-import { importSqlite } from '../../src/wal/directory/node-sqlite.ts';
+import { loadSqlite } from '../../src/wal/directory/node-sqlite.ts';
 import { databaseName } from '../../src/wal/sqlite/store.ts';
 import { sqliteWal } from '../../src/wal/sqlite.ts';
 
@@ -79,7 +79,7 @@ export type Rows = readonly Readonly<Record<string, unknown>>[];
 
 /** Asks a closed store. */
 export async function query(path: string, sql: string): Promise<Rows> {
-  const { DatabaseSync } = await importSqlite();
+  const { DatabaseSync } = loadSqlite();
   const database = new DatabaseSync(join(path, databaseName));
   try {
     return database
@@ -97,7 +97,7 @@ export async function tamper(
   sql: string,
   ...values: (Uint8Array | number)[]
 ): Promise<void> {
-  const { DatabaseSync } = await importSqlite();
+  const { DatabaseSync } = loadSqlite();
   const database = new DatabaseSync(join(path, databaseName));
   try {
     database.prepare(sql).run(...values);

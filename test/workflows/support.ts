@@ -105,7 +105,7 @@ export function aborted(signal: AbortSignal): Promise<never> {
   );
 }
 
-/** Hides the promise hooks, which Bun lacks. Node.js 22 itself goes on using them. */
+/** Hides the promise hooks, which Bun lacks. */
 export function withoutHooks(t: TestContext): void {
   const { promiseHooks } = v8;
   Object.assign(v8, { promiseHooks: {} });

@@ -74,7 +74,5 @@ async function withClosedRequests<Result>(
     return await isOfWork.run(true, work);
   } finally {
     unsubscribe('http.client.request.created', watch);
-    // In Node.js 22, a storage that is in use slows every promise of the process.
-    isOfWork.disable();
   }
 }

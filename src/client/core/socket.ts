@@ -82,7 +82,7 @@ export class ClientSocket {
         this.#fail();
       }
     };
-    // Node.js 22 reports a refused upgrade only as an error.
+    // Some runtimes report a refused upgrade only as an error.
     this.#socket.onerror = () => this.#fail();
     this.#socket.onclose = ({ code }) => this.#fail(code === notStartedCloseCode);
     backgroundAlarm(openingWaitMs, resolve);

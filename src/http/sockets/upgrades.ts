@@ -82,7 +82,7 @@ export function isSoleListener(socket: Socket, handler: unknown): boolean {
 
 /**
  * A server gives all upgrades to its listeners of `upgrade`, such as Vite's or socket.io's, if it
- * has any. Since Node.js 22.21, it can be told to treat those of our clients as requests.
+ * has any. It can be told to treat those of our clients as requests.
  */
 export function claimUpgrades(socket: Socket): void {
   const server = serverOf(socket);

@@ -84,7 +84,7 @@ function fileWatcher(onEdit: () => void): (path: string) => void {
 function modulesIn(message: unknown): string[] {
   const report = Object(message) as Partial<Record<'watch:import' | 'watch:require', string[]>>;
   const urls = (report['watch:import'] ?? []).filter((url) => url.startsWith('file:'));
-  // Node.js 22 reports null for a CommonJS module that another one exports again.
+  // A CommonJS module that another one exports again may be reported as null.
   const required = (report['watch:require'] ?? []).filter(Boolean);
   return [...urls.map((url) => fileURLToPath(url)), ...required];
 }

@@ -96,7 +96,6 @@ const mapMethods: Fields = {
     else addEntry(raw, stored(given, raw, key), stored(value, raw, key));
     return this;
   },
-  // Node.js 26 has these two.
   getOrInsert(this: AnyMap, key: unknown, value: unknown) {
     return (this.has(key) ? this : this.set(key, value)).get(key);
   },

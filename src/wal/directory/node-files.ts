@@ -11,7 +11,7 @@ import { type DiskPace, newPace } from '../files/disk-pace.ts';
 import { type FileEntry, type Files, unlessMissing } from '../files/files.ts';
 import { freeBytesGauge } from '../files/free-bytes.ts';
 import { type Disk, openStoredFile } from '../files/node-file.ts';
-import { importSqlite } from './node-sqlite.ts';
+import { loadSqlite } from './node-sqlite.ts';
 import { claimStoreDirectory, type StoreFormat } from './store-directory.ts';
 import { lockStore, type WriterLock } from './store-lock.ts';
 
@@ -22,7 +22,7 @@ export function nodeFiles(path: string, format: StoreFormat): Files {
   return {
     async claim() {
       // Checks that the lock can work before anything is written.
-      await importSqlite();
+      loadSqlite();
       await claimStoreDirectory(path, format);
       lock = await lockStore(path);
       pace.blockedMs = 0;

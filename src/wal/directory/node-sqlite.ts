@@ -1,27 +1,14 @@
-// Loads `node:sqlite` when it is needed. Node.js prints a warning that the module is experimental.
-// The parts used here (open, exec, prepare, blobs) have been stable since it exists, so the warning
-// is suppressed.
+// Loads `node:sqlite` when it is needed, and reads its errors and its version.
 
 import process from 'node:process';
 import { KommanderError } from '../../base/errors.ts';
+import { nodeVersionMin } from '../../base/release.ts';
 import { isError } from '../../base/thrown.ts';
 
 type Sqlite = typeof import('node:sqlite');
 
-/** The versions that `engines` admits, for messages. */
-export const supportedNodes = 'Node.js 22.18 or newer (not 23, 24.0 to 24.3, or 25)';
-
-let loading: Promise<Sqlite> | undefined;
-
-/**
- * Loads the module without its warning.
- *
- * @throws MISSING_DEPENDENCY this Node.js does not have it, or only with a flag
- */
-export function importSqlite(): Promise<Sqlite> {
-  loading ??= load();
-  return loading;
-}
+/** For messages. A build of Node.js may also use the SQLite of its system. */
+export const supportedNodes: string = `an official build of Node.js ${nodeVersionMin} or newer`;
 
 /**
  * Deno's `exec` gives only SQLite's text for a result. These are the results that the stores tell
@@ -41,16 +28,15 @@ export function sqliteCodeOf(cause: unknown): number | undefined {
   return typeof errcode === 'number' ? errcode : codesOfTexts.get(cause.message);
 }
 
-/** As `importSqlite`, for callers that cannot wait. @throws MISSING_DEPENDENCY */
+/** @throws MISSING_DEPENDENCY this Node.js was built or started without it */
 export function loadSqlite(): Sqlite {
-  const restore = silenceWarning();
-  try {
-    const sqlite = process.getBuiltinModule('node:sqlite') as Sqlite | undefined;
-    if (sqlite === undefined) throw missing(undefined);
-    return sqlite;
-  } finally {
-    restore();
-  }
+  const sqlite = process.getBuiltinModule('node:sqlite') as Sqlite | undefined;
+  if (sqlite !== undefined) return sqlite;
+  throw new KommanderError(
+    `this Node.js (${process.version}) has no SQLite, which states in SQLite need, and the segment and the SQLite log store for their lock at ` +
+      `least: use ${supportedNodes}, without --no-experimental-sqlite`,
+    { code: 'MISSING_DEPENDENCY', details: { reason: 'node:sqlite is missing' } },
+  );
 }
 
 /**
@@ -73,33 +59,4 @@ function askedVersion(): string {
   } finally {
     database.close();
   }
-}
-
-async function load(): Promise<Sqlite> {
-  const restore = silenceWarning();
-  try {
-    return await import('node:sqlite');
-  } catch (cause) {
-    throw missing(cause);
-  } finally {
-    restore();
-  }
-}
-
-/** @returns the function that ends the silence */
-function silenceWarning(): () => void {
-  const warn: unknown = Reflect.get(process, 'emitWarning');
-  process.emitWarning = (warning: string | Error, ...rest: unknown[]): void => {
-    if (String(warning).includes('SQLite is an experimental feature')) return;
-    Reflect.apply(warn as () => void, process, [warning, ...rest]);
-  };
-  return () => void Reflect.set(process, 'emitWarning', warn);
-}
-
-function missing(cause: unknown): KommanderError {
-  return new KommanderError(
-    `this Node.js (${process.version}) has no SQLite, which states in SQLite need, and the segment and the SQLite log store for their lock at ` +
-      `least: use ${supportedNodes}, without --no-experimental-sqlite`,
-    { code: 'MISSING_DEPENDENCY', details: { reason: 'node:sqlite is missing' }, cause },
-  );
 }

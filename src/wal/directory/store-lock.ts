@@ -13,7 +13,7 @@ import { KommanderError } from '../../base/errors.ts';
 import { storeFailure } from '../files/files.ts';
 import { openLockProbe } from './lock-probe.ts';
 import { isSocketTaken, tryTakeSocket } from './lock-socket.ts';
-import { importSqlite, sqliteCodeOf } from './node-sqlite.ts';
+import { loadSqlite, sqliteCodeOf } from './node-sqlite.ts';
 
 const lockName = 'LOCK';
 /** SQLITE_BUSY: the lock is taken. */
@@ -49,7 +49,7 @@ export interface WriterLock extends StoreLock {
  * @throws WAL_FAILED it cannot be created or locked
  */
 export async function lockStore(path: string, name: string = lockName): Promise<WriterLock> {
-  const { DatabaseSync } = await importSqlite();
+  const { DatabaseSync } = loadSqlite();
   const file = join(path, name);
   // The socket is taken first, so that a second process is refused before it can steal a file lock
   // that the owner has accidentally dropped.
@@ -141,7 +141,7 @@ export async function lockStoreForReading(path: string): Promise<StoreLock> {
   const file = join(path, lockName);
   // Every engine creates the file first. If there is none, the store is not open.
   if (!existsSync(file)) return { unlock: () => {} };
-  const { DatabaseSync } = await importSqlite();
+  const { DatabaseSync } = loadSqlite();
   try {
     const database = new DatabaseSync(file, { readOnly: true });
     try {

@@ -12,7 +12,7 @@ import type { DatabaseSync } from 'node:sqlite';
 import { pathToFileURL } from 'node:url';
 import type { KommanderError } from '../../base/errors.ts';
 import { makeMirrorDirectory } from '../closed/mirror-directory.ts';
-import { importSqlite } from '../directory/node-sqlite.ts';
+import { loadSqlite } from '../directory/node-sqlite.ts';
 import { isMissing, storeFailure } from '../files/files.ts';
 import { databaseName, journalName, sqliteCall } from './store.ts';
 
@@ -32,7 +32,7 @@ export async function openMirror(path: string): Promise<SqliteMirror> {
     [databaseName, journalName].map((name) => byteLengthOf(path, name)),
   );
   if (databaseBytes === 0) return { database: undefined, async close() {} };
-  const { DatabaseSync } = await importSqlite();
+  const { DatabaseSync } = loadSqlite();
   if (journalBytes === 0) {
     const url = pathToFileURL(resolve(path, databaseName));
     url.searchParams.set('immutable', '1');

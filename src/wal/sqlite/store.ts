@@ -11,7 +11,7 @@ import { assert, must } from '../../base/assert.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { removePathSync } from '../../ports/file-system.ts';
 import { decodeRun, readRunHeader, runHeaderBytes } from '../../ports/run.ts';
-import { importSqlite, sqliteCodeOf } from '../directory/node-sqlite.ts';
+import { loadSqlite, sqliteCodeOf } from '../directory/node-sqlite.ts';
 import { createPrivateFile } from '../directory/private-files.ts';
 import { corrupt, decodeOrThrowCorrupt, unlessMalformed } from '../engine/damage.ts';
 import { encodeBatchMark } from '../engine/record.ts';
@@ -70,7 +70,7 @@ type Statements = Readonly<Record<SqliteOperation[0] | 'selectRun', StatementSyn
  * @throws WAL_LOCKED, WAL_CORRUPT, WAL_FAILED, DISK_FULL
  */
 export async function openDatabase(path: string): Promise<SqliteStore> {
-  const { DatabaseSync } = await importSqlite();
+  const { DatabaseSync } = loadSqlite();
   const loss = lossOfDatabase(path);
   if (loss !== undefined) throw corrupt(loss, { file: databaseName });
   createPrivateFile(join(path, databaseName));

@@ -99,7 +99,7 @@ test('a wrong name fails soon, also while a node cannot be reached', async () =>
 
 test('the proxy can be awaited and printed, and keeps a bounded number of names', async () => {
   assert.equal(await Promise.resolve(remote), remote);
-  assert.deepEqual([JSON.stringify(remote), inspect(remote)], ['{}', '{}']);
+  assert.deepEqual([JSON.stringify(remote), inspect(remote)], ['{}', 'Proxy({})']);
   assert.throws(() => ports.client().service(shop as never), { code: 'INVALID_ARGUMENT' });
   const any = ports.client().service('any') as Record<string, unknown>;
   for (let at = 0; at < keptNamesMax; at++) assert.equal(any[`m${at}`], any[`m${at}`]);

@@ -192,7 +192,6 @@ test('a stream causes no warning of a leak if middleware waits for its end', asy
 test('other listeners for upgrades keep theirs, and take none of ours', async (t) => {
   const { handler } = await openHandler(t);
   const server = serverOf(handler);
-  if (!('shouldUpgradeCallback' in server)) return t.skip('it needs Node.js 22.21');
   const other = new WebSocketServer({ server });
   t.after(() => other.close());
   other.on('connection', (webSocket) => webSocket.send('theirs'));

@@ -122,9 +122,7 @@ test('a handler that closes its node does not wait for itself (slow)', async () 
     ms = own.time.monotonicMs() - beganMs;
   });
   await cluster.until(() => ms !== undefined, 'the closing', 2 * handOverMsMax);
-  // Node.js 22 cannot tell cheaply who has called, so there the wait runs to its limit.
-  const msMax = handOverMsMax * (Number.parseInt(process.versions.node, 10) >= 24 ? 0.5 : 1.1);
-  assert.ok((ms ?? Infinity) < msMax, `${ms} ms`);
+  assert.ok((ms ?? Infinity) < handOverMsMax / 2, `${ms} ms`);
 });
 
 test('a subscription with a consumer is handed over too, and ends with NODE_CLOSED (slow)', async () => {

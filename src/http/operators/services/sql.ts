@@ -181,7 +181,6 @@ export async function withStatement(
       { code: 'QUEUE_FULL' },
     );
   served.statementCount = runningCount + 1;
-  // On Node.js 22, `AbortSignal.any` would leave something on `closing` for every statement.
   const ending = new AbortController();
   const releases = [request.signal, closing].map((each) =>
     onAbort(each, () => ending.abort(each.reason)),

@@ -4,7 +4,6 @@
 // otherwise handle the same key at the same time.
 
 import { AsyncLocalStorage } from 'node:async_hooks';
-import process from 'node:process';
 import { onAbort } from '../../../../base/on-abort.ts';
 import { partOf } from '../../../../base/parts.ts';
 import { waitAtMost, waitUnless } from '../../../../base/wait-unless.ts';
@@ -44,14 +43,8 @@ interface Runs extends Attachment {
   readonly closed: Promise<void>;
 }
 
-/**
- * The run whose handler has made the present call. Before Node.js 24, such a storage slows down
- * every promise of the process, so there a handler that closes its node waits for itself, in vain.
- */
-const handlingRun =
-  Number.parseInt(process.versions.node, 10) >= 24
-    ? new AsyncLocalStorage<{ run: AbortController | undefined }>()
-    : undefined;
+/** The run whose handler has made the present call. */
+const handlingRun = new AsyncLocalStorage<{ run: AbortController | undefined }>();
 
 export function beginRun(
   owner: Owner,
@@ -61,7 +54,6 @@ export function beginRun(
   const runs = partOf(owner, newRuns);
   const ending = new AbortController();
   const lastWrite = Promise.withResolvers<void>();
-  // On Node.js 22, `AbortSignal.any` would leave something on the caller's signal.
   const release = onAbort(callerSignal, () => ending.abort(callerSignal?.reason));
   runs.all.set(ending, () => waitAtMost(owner.timing.clock, waitMsMax, lastWrite.promise));
   owner.lifecycle.attach(runs);
@@ -70,7 +62,7 @@ export function beginRun(
     async handle(call) {
       const context: { run: AbortController | undefined } = { run: ending };
       try {
-        return await (handlingRun === undefined ? call() : handlingRun.run(context, call));
+        return await handlingRun.run(context, call);
       } finally {
         // A timer or a connection that the handler has made keeps the context.
         context.run = undefined;
@@ -97,7 +89,7 @@ function newRuns({ node, timing: { clock } }: Owner): Runs {
     all,
     closed: closed.promise,
     async beforeClose() {
-      const caller = handlingRun?.getStore()?.run;
+      const caller = handlingRun.getStore()?.run;
       const waits = [...all].flatMap(([run, wait]) => (run === caller ? [] : wait));
       for (const run of all.keys()) run.abort();
       if (isCutOff(node) || hasStopped()) return;

@@ -74,7 +74,6 @@ async function runPool(work: ConsumerContext, report: HandlerPool['report']): Pr
   const ending = new AbortController();
   const callerSignal = reading.limits.signal;
   const stopping = ending.signal;
-  // On Node.js 22, `AbortSignal.any` would leave something on the caller's signal at each restart.
   const release = onAbort(callerSignal, () => ending.abort(callerSignal?.reason));
   onAbort(stopping, release);
   const limits = { ...reading.limits, signal: stopping };
