@@ -128,6 +128,53 @@ const cases: Record<string, readonly [Schema, unknown, unknown?]> = {
     z.map(z.string(), z.object({ amount: Cents, on: Day })),
     new Map([['bob', { amount: 3, on: '2020' }]]),
   ],
+  'an amount that changes its type, beside a date': [
+    z.object({ on: Day, amount: z.coerce.number().transform((it) => 100 * it) }),
+    { on: '2020', amount: '290' },
+  ],
+  'an amount before a changed text in a tuple, beside a date': [
+    z.object({ on: Day, pay: z.tuple([Cents, z.string().toUpperCase()]) }),
+    { on: '2020', pay: [290, 'eur'] },
+  ],
+  'an amount before a changed key of a Map, beside a date': [
+    z.object({ on: Day, pay: z.map(z.string().toLowerCase(), Cents) }),
+    {
+      on: '2020',
+      pay: new Map([
+        ['Bob', 290],
+        ['Eve', 0],
+      ]),
+    },
+  ],
+  'an amount after many trimmed fields, beside a date': [
+    z.object({ ...(many(z.string().trim()) as object), amount: Euros, on: Day }),
+    { ...many(' a'), amount: 290, on: '2020' },
+  ],
+  'changed keys of a Map, beside a date': [
+    z.object({ on: Day, pay: z.map(z.string().toLowerCase(), z.number()) }),
+    { on: '2020', pay: new Map([['Bob', 290]]) },
+    { on: new Date('2020'), pay: new Map([['bob', 290]]) },
+  ],
+  'a null that the schema takes for a missing value': [
+    z.object({
+      limit: z
+        .number()
+        .nullable()
+        .default(10)
+        .transform((it) => it ?? undefined),
+    }),
+    { limit: null },
+    {},
+  ],
+  'a text that becomes an object without a prototype': [
+    z
+      .unknown()
+      .transform((it): unknown =>
+        Object.assign(Object.create(null), typeof it === 'string' ? { it } : it),
+      ),
+    'a',
+    { it: 'a' },
+  ],
   'changes of type in a Map and a Set': [
     z.map(z.string(), z.set(Day)),
     new Map([['bob', new Set(['2020'])]]),

@@ -22,7 +22,10 @@ interface Conversion {
   readonly output: unknown;
 }
 
-/** How many converted fields of one message are tried alone. */
+/** The entries of Maps and Sets, so that each is listed once. */
+type Lists = Map<Map<unknown, unknown> | Set<unknown>, unknown[]>;
+
+/** How many converted fields of one message are tried alone, each by a run of the schema. */
 const conversionsMax = 64;
 
 /** Throws what `parsed` throws. */
@@ -50,28 +53,59 @@ export function* unrepeatablePath(
   if (texts.input === texts.output) return undefined;
   const all = conversionsBetween(decodeValue(texts.input), decodeValue(texts.output));
   if (all.length === 0) return undefined;
-  const differsIn = (secondOutput: unknown, { path, output }: Conversion): boolean =>
-    !isDeepStrictEqual(valueAt(secondOutput, path), output);
   const secondOutput = yield* outputIfValid(schema, texts.output);
-  if (secondOutput !== undefined) return all.find((each) => differsIn(secondOutput, each))?.path;
-  // The schema rejects some part of its own output, so each conversion that keeps the type is tried
-  // alone. The items of a list share a schema, so one item stands for all.
-  const alike = all.filter(({ input, output }) => typeOf(input) === typeOf(output));
-  const byField = new Map(alike.map((each) => [each.path.join('.').replace(/\b\d+\b/g, ''), each]));
-  for (const each of [...byField.values()].slice(0, conversionsMax))
-    if (
-      differsIn(
-        yield* outputIfValid(schema, encodeValue(withConversion(decodeValue(texts.input), each))),
-        each,
-      )
-    )
-      return each.path;
+  if (secondOutput !== undefined) return changedIn(secondOutput, all);
+  // The schema rejects some part of its own output, as it may if that has another type now. So it
+  // gets its input again, with only some of the conversions.
+  const outputWith = (some: readonly Conversion[]): Parsing<unknown> =>
+    outputIfValid(schema, encodeValue(withConversions(decodeValue(texts.input), some)));
+  const alike = all.filter(keepsType);
+  if (alike.length > 0) {
+    const output = yield* outputWith(alike);
+    if (output === undefined) {
+      // The message fails in any case, and this only finds the value that its error names.
+      for (const each of onePerField(alike))
+        if (changedIn(yield* outputWith([each]), [each])) return each.path;
+      return [];
+    }
+    const path = changedIn(output, alike);
+    if (path !== undefined) return path;
+  }
+  for (const each of onePerField(all.filter((conversion) => !keepsType(conversion)))) {
+    const output = yield* outputWith([each]);
+    if (output !== undefined && changedIn(output, [each])) return each.path;
+  }
   return undefined;
 }
 
+/** The path of the first conversion whose value is another in a second output. */
+function changedIn(
+  secondOutput: unknown,
+  conversions: readonly Conversion[],
+): readonly string[] | undefined {
+  const lists: Lists = new Map();
+  const isChanged = ({ path, output }: Conversion): boolean =>
+    !isDeepStrictEqual(valueAt(secondOutput, path, lists), output);
+  return conversions.find(isChanged)?.path;
+}
+
+function keepsType({ input, output }: Conversion): boolean {
+  return typeOf(input) === typeOf(output);
+}
+
+/** Of too many conversions, one item of a list stands for all that change alike. */
+function onePerField(conversions: readonly Conversion[]): readonly Conversion[] {
+  if (conversions.length <= conversionsMax) return conversions;
+  const fieldOf = ({ path, input, output }: Conversion): string =>
+    path.join('.').replace(/\b\d+\b/g, '') + typeOf(input) + typeOf(output);
+  const byField = new Map(conversions.map((each) => [fieldOf(each), each]));
+  return [...byField.values()].slice(0, conversionsMax);
+}
+
+/** The output as a receiver would get it, and so comparable with the first. */
 function* outputIfValid(schema: Schema | undefined, text: string): Parsing<unknown> {
   try {
-    return yield* outputOf(schema, decodeValue(text));
+    return decodeValue(encodeValue(yield* outputOf(schema, decodeValue(text))));
   } catch {
     // The schema was not made for this value, so it may throw anything.
     return undefined;
@@ -85,7 +119,8 @@ function conversionsBetween(input: unknown, output: unknown): Conversion[] {
   const seen = new Set<object>();
   for (const { path, input: before, output: after } of pairs) {
     if (!isComparedByParts(before, after)) {
-      if (!isDeepStrictEqual(before, after))
+      // A value that the schema has removed cannot be converted again.
+      if (after !== undefined && !isDeepStrictEqual(before, after))
         conversions.push({ path, input: before, output: after });
     } else if (!seen.has(before)) {
       seen.add(before);
@@ -113,17 +148,29 @@ function typeOf(value: unknown): string {
   return Object.prototype.toString.call(value);
 }
 
-/** The input, in which one value is converted already. It may be changed. */
-function withConversion(input: unknown, conversion: Conversion, depth = 0): unknown {
-  const name = conversion.path[depth];
-  if (name === undefined) return conversion.output;
-  const parts = partsOf(input);
-  const value = withConversion(propertyOf(parts, name), conversion, depth + 1);
-  Object.defineProperty(parts, name, { value });
-  if (input instanceof Map) return new Map(parts as [unknown, unknown][]);
-  return input instanceof Set ? new Set(parts as unknown[]) : parts;
+/** The input, in which some values are converted already. It is changed in place. */
+function withConversions(input: unknown, conversions: readonly Conversion[]): unknown {
+  const root = [input];
+  const lists: Lists = new Map();
+  for (const { path, output } of conversions) {
+    const names = ['0', ...path];
+    const owner = listedParts(valueAt(root, names.slice(0, -1), lists), lists);
+    Object.defineProperty(owner, names.at(-1) as string, { value: output });
+  }
+  for (const [collection, parts] of lists) {
+    collection.clear();
+    for (const part of parts)
+      if (collection instanceof Set) collection.add(part);
+      else collection.set(...(part as [unknown, unknown]));
+  }
+  return root[0];
 }
 
-function valueAt(root: unknown, path: readonly string[]): unknown {
-  return path.reduce((value, name) => propertyOf(partsOf(value), name), root);
+function valueAt(root: unknown, path: readonly string[], lists: Lists): unknown {
+  return path.reduce((value, name) => propertyOf(listedParts(value, lists), name), root);
+}
+
+function listedParts(value: unknown, lists: Lists): unknown {
+  if (!(value instanceof Map || value instanceof Set)) return value;
+  return lists.getOrInsertComputed(value, () => [...value]);
 }
