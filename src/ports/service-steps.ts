@@ -119,6 +119,8 @@ export interface RoomFacts {
   readonly room: Room | undefined;
   /** Its share of the service's keys, as far as they are in use. */
   readonly shardShare: number;
+  /** The bytes by which its runs that have not ended have grown. */
+  readonly begunBytes: number;
   /** From when the step `room` is wanted even if the room is the same. It may be Infinity. */
   readonly workAtMs: number;
 }

@@ -25,6 +25,8 @@ export function checkShard(shard: Shard): void {
       const count = workflowRuns.filter((run) => run.status === status).length;
       assert(line.counts[status] === count, 'a line counts the runs of each status');
     }
+    const children = workflowRuns.filter(({ status, depth }) => status === 'running' && depth);
+    assert((line.runningChildCount ?? 0) === children.length, 'a line counts its running children');
     const held = shard.held?.get(workflow);
     const heldCounts = [...(held?.values() ?? [])].map(({ keys }) => keys.size);
     assert(held?.size !== 0 && !heldCounts.includes(0), 'a queue of held runs is not empty');

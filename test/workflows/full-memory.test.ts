@@ -196,6 +196,34 @@ test('unsettled runs keep within the quota of a follower, and stop no other serv
   await flows.close();
 });
 
+test('unsettled runs stop another service only for a moment, beside runs that fill their room (slow)', async () => {
+  const quota = { quotaBytes: 4_000_000, checkpointBytes: 200_000 };
+  await using cluster = await testCluster({ nodes: 1, machines, ...quota });
+  const flows = openWorkflows(cluster.node());
+  const large = (): string => 'x'.repeat(100_000);
+  const sleeper = defineWorkflow('sleeper', async (flow) => {
+    await flow.step('fetch', large);
+    await flow.sleep('long', '30d');
+  });
+  const order = defineWorkflow('order', async (flow) => {
+    const undo = (): Promise<void> => Promise.reject(new Error('the provider is down'));
+    await flow.step('book', () => 1, { attempts: 1, undo });
+    await flow.step('fetch', large);
+    throw new Error('no');
+  });
+  flows.work([sleeper, order], { concurrency: 1, ...quiet });
+  for (let count = 0; count < 40; count++) await flows.start(sleeper, undefined);
+  let refusedCount = 0;
+  for (let second = 0; second < 240; second++) {
+    if (second % 5 === 0) await isAccepted(flows.start(order, undefined));
+    if (!(await isAccepted(cluster.node().service(bank).deposit(payment)))) refusedCount += 1;
+    await cluster.advance(1_000);
+  }
+  assert.ok((await flows.list({ unsettled: true })).length >= 40);
+  assert.ok(refusedCount <= 6, `${refusedCount} deposits were refused`);
+  await flows.close();
+});
+
 test('accepted runs wait for their room in a quota, and all end (slow)', async () => {
   const options = { nodes: 1, machines, quotaBytes: 1_000_000, checkpointBytes: 200_000 };
   await using cluster = await testCluster(options);
@@ -205,6 +233,8 @@ test('accepted runs wait for their room in a quota, and all end (slow)', async (
     await flow.sleep('pause', 20_000);
   });
   for (let count = 0; count < 40; count++) await flows.start(crawl, undefined);
+  // Until the next tick, the partition has only its first room, which is larger than this quota.
+  await cluster.advance(1_000);
   flows.work([crawl], { ...quiet, concurrency: 2 });
   for (let seconds = 0, isOver = false; !isOver; seconds += 2) {
     await cluster.advance(2_000);

@@ -4,7 +4,7 @@
 
 import { heldLevelsOf, heldRunsOf, overtake, overtakingMsOf, planOvertaking } from './held-runs.ts';
 import { setUnsettledAside, shrinkOldest } from './retention.ts';
-import { listSizeOf, obstacleToBegin, periodEndMsOf, roomOf } from './room.ts';
+import { begunSizeOf, listSizeOf, obstacleToBegin, periodEndMsOf, roomOf } from './room.ts';
 import { firstKeysOf, indexedRun } from './shard-runs.ts';
 import { shrunkCopyOf } from './shrinking.ts';
 import {
@@ -34,7 +34,9 @@ export interface RoomTask {
 export function roomFactsOf(
   state: Shards,
   timeMs: number,
-): { room: Room | undefined; shardShare: number; workAtMs: number } | undefined {
+):
+  | { room: Room | undefined; shardShare: number; begunBytes: number; workAtMs: number }
+  | undefined {
   if (state.size === 0) return undefined;
   const room = roomOf(state);
   const shards = [...state.values()];
@@ -44,7 +46,12 @@ export function roomFactsOf(
   let workAtMs = hasWork ? 0 : Infinity;
   for (const level of heldLevelsOf(shards))
     workAtMs = Math.min(workAtMs, offerMsOf(state, level, timeMs));
-  return { room, shardShare: state.size / shardKeys.length, workAtMs };
+  return {
+    room,
+    shardShare: state.size / shardKeys.length,
+    begunBytes: begunSizeOf(state),
+    workAtMs,
+  };
 }
 
 /** When the step can offer held runs of a level to the workers, unless the state changes before. */

@@ -274,7 +274,28 @@ test('children have room of their own beside the parents that fill it', () => {
   assert.equal(takeAll(flows).length, 1);
 });
 
-test('so do the children of each depth, even in the workflow of their parents', (t) => {
+test('the children of a workflow may take a third of the room beside what fills it', () => {
+  const flows = new WorkflowService();
+  const children = [...'012345'].map((key) => child(`a${key}`, { target: 'a', key }));
+  flows.save('parent', 'waiting', [large('p'), large('q'), large('r'), ...children]);
+  tell(flows);
+  assert.equal(takeAll(flows, 'waiting', [done('s', { size: 3_000 })]).length, 3);
+});
+
+test('children with a worker are not expected to grow as their parent has', () => {
+  const flows = withBacklog(1);
+  const children = [...'uvwxyz'].map((key) => child(`a${key}`, { target: 'a', key }));
+  const take = (shard: string) =>
+    (flows.send('take', { shard, workflows: ['a'], count: 9, leaseMs }) as Taken).claims;
+  const takeReady = () => backlogsOf(flows.state).flatMap(([shard]) => take(shard));
+  for (const { run, token } of takeReady())
+    flows.send('save', { run, token, status: 'waiting', changes: [large('p'), ...children] });
+  assert.equal(takeReady().length, 6);
+  flows.send('start', { workflow: 'a', id: 'next' });
+  assert.equal(takeReady().length, 1);
+});
+
+test('the children of each depth have some room, even in the workflow of their parents', (t) => {
   lowerLimits(t, limits, { depthMax: 3 });
   const flows = withBacklog(1);
   const counts = [1, 2, 3, 4, 5].map((depth) => {

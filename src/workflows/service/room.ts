@@ -29,6 +29,8 @@ const roomLimits = {
    * parents may fill the room, and end only after their children.
    */
   ownShareMin: 1 / 12,
+  /** Nor do a workflow's children wait below this share, which the limit has beside the room. */
+  childShareMin: 1 / 3,
   /** With this share in shrunk runs, the workflows that have unsettled runs begin no further. */
   shrunkShareMax: 2 / 3,
 } as const;
@@ -41,6 +43,15 @@ export function roomOf(state: Shards): Room | undefined {
     unsettledBytes = Math.min(unsettledBytes, room?.unsettledBytes ?? Infinity);
   }
   return runBytes === Infinity ? undefined : { runBytes, unsettledBytes };
+}
+
+/** The bytes by which the runs that have not ended have grown. */
+export function begunSizeOf(state: Shards): number {
+  let size = 0;
+  for (const { lines } of state.values())
+    for (const { usages } of lines.values())
+      for (const { openSize } of usages?.values() ?? []) size += openSize;
+  return size;
 }
 
 /** The bytes of one list of ended runs in all shards. */
@@ -107,7 +118,8 @@ function usedSizeOf(state: Shards, { workflow, depth }: Level, timeMs: number): 
   let [size, runningCount, lastSizes, lastCount] = [0, 0, 0, 0];
   for (const { lines, failed, finished, setAside } of state.values()) {
     const line = lines.get(workflow);
-    runningCount += line?.counts.running ?? 0;
+    const childCount = line?.runningChildCount ?? 0;
+    runningCount += depth > 0 ? childCount : (line?.counts.running ?? 0) - childCount;
     const usage = line?.usages?.get(depth);
     if (usage === undefined) continue;
     const keptSize = failed.size + finished.size + (setAside?.size ?? 0);
@@ -154,6 +166,12 @@ export function obstacleToBegin(
   if (size >= roomLimits.shrunkShareMax * runBytes && refusesRuns(state, level.workflow))
     return 'unsettled';
   if (ownSize < roomLimits.ownShareMin * runBytes) return undefined;
-  for (const each of usedLevelsOf(state)) size += usedSizeOf(state, each, timeMs);
+  let childSize = 0;
+  for (const each of usedLevelsOf(state)) {
+    const usedSize = usedSizeOf(state, each, timeMs);
+    size += usedSize;
+    if (each.depth > 0 && each.workflow === level.workflow) childSize += usedSize;
+  }
+  if (level.depth > 0 && childSize < roomLimits.childShareMin * runBytes) return undefined;
   return size >= runBytes ? 'begun' : undefined;
 }

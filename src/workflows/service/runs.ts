@@ -64,6 +64,8 @@ export function setStatus(turn: Turn, run: Run, status: RunStatus): void {
   assert(line.counts[before] > 0, 'a line counts each of its runs');
   line.counts[before] -= 1;
   line.counts[status] += 1;
+  if (run.depth !== undefined && (status === 'running' || before === 'running'))
+    line.runningChildCount = (line.runningChildCount ?? 0) + (status === 'running' ? 1 : -1);
   run.status = status;
   run.sinceMs = context.timeMs;
   if (before === 'ready' || before === 'stuck') line[before].delete(key);

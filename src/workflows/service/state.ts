@@ -280,6 +280,8 @@ export interface Line {
   restored?: Set<string>;
   /** From version 7 on, by depth. Absent until a run has grown enough to count. */
   usages?: Map<number, Usage>;
+  /** The running runs that have a `depth`. */
+  runningChildCount?: number;
 }
 
 /** The runs of a workflow that have equally many ancestors, so that none is another's parent. */

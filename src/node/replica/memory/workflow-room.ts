@@ -47,13 +47,15 @@ export function ownUnsettledShareOf(replicas: Replicas): number {
   const { status } = replicas.memoryWatch;
   let otherBytes = 0;
   if (status.quotaBytes !== undefined)
-    for (const partition of replicas.partitions.values())
-      if (holdsState(partition) && !partition.versionState?.facts.isWorkflows)
-        otherBytes += stateBytesOf(replicas, partition) ?? 0;
+    for (const partition of replicas.partitions.values()) {
+      if (!holdsState(partition)) continue;
+      const { isWorkflows, _room } = partition.versionState?.facts ?? {};
+      otherBytes += (isWorkflows ? _room?.begunBytes : stateBytesOf(replicas, partition)) ?? 0;
+    }
   return unsettledShareOf(status, otherBytes);
 }
 
-/** @param otherBytes the part of the quota that other services take */
+/** @param otherBytes the part of the quota that other services take, and runs that have begun */
 export function unsettledShareOf(status: MemoryStatus, otherBytes: number): number {
   const { quotaBytes = Infinity, isRefusing } = status;
   if (isRefusing || isTight(status)) return unsettledShareMin;

@@ -14,7 +14,7 @@ import { mayAppendSteps, noteStepFailed, submitStep } from './steps.ts';
 
 /** A room that differs by less than this share is not worth a step. */
 const changeShareMin = 1 / 8;
-/** A run that has shrunk cannot be retried any more, so a shorter lack of memory shrinks none. */
+/** A run that has shrunk cannot be retried any more, so a shorter lack of heap shrinks none. */
 const shortageMsMin = 30_000;
 /** A peer may have died of its full memory, so its room counts only this long without an answer. */
 const silenceMsMax = 30_000;
@@ -69,10 +69,16 @@ export function tickRoom(replicas: Replicas): void {
 }
 
 function noteUnsettledShare(replicas: Replicas): void {
-  const { serviceSteps, node, settings } = replicas;
+  const { serviceSteps, node, settings, memoryWatch } = replicas;
   const share = ownUnsettledShareOf(replicas);
   const [earlier, present] = serviceSteps.unsettledShares;
-  if (node.tickCount < serviceSteps.sharesUntilTick)
+  // Unlike a heap, a quota has no peaks of garbage, and other services are refused meanwhile. The
+  // first round is for dropping ended runs.
+  const { isRefusing, nearestLimit } = memoryWatch.status;
+  const wasOverQuota = serviceSteps.isOverQuota;
+  serviceSteps.isOverQuota = isRefusing && nearestLimit === 'quota';
+  if (wasOverQuota && serviceSteps.isOverQuota) serviceSteps.unsettledShares = [share, share];
+  else if (node.tickCount < serviceSteps.sharesUntilTick)
     serviceSteps.unsettledShares = [earlier, Math.max(present, share)];
   else {
     serviceSteps.unsettledShares = [present, share];
