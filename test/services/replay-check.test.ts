@@ -5,6 +5,8 @@ import assert from 'node:assert/strict';
 import { cpSync, readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { developmentId } from '../../src/base/node-limits.ts';
+import { staticDiscovery } from '../../src/discovery/static.ts';
 import {
   type CommandContext,
   defineMachine,
@@ -303,7 +305,7 @@ test('a full disk still shortens the log below such a state', async (t) => {
   assert.equal(raft.log.compactedIndex, baseIndex);
 });
 
-test('a state that cannot be stored then stops no replica', async (t) => {
+test('a state that cannot be stored then stops no replica, and is logged once', async (t) => {
   const { cluster, deposit, restart } = await started(t);
   const untidy = defineMachine({
     initial: (): { cents: number; link?: unknown } => ({ cents: 0 }),
@@ -318,6 +320,8 @@ test('a state that cannot be stored then stops no replica', async (t) => {
   await cluster.close('a');
   await restart(untidy as never);
   await deposit(1);
+  await cluster.run(1_000);
+  await deposit(1, 1);
   await cluster.run(1_000);
   await deposit(1);
   const names = cluster.seat('a').observed.map(({ name }) => name);
@@ -370,6 +374,32 @@ test('a node stores few such states, and none that is large or busy', async (t) 
   assert.equal(await storedCount(2, 500), 0);
   limit.mock.restore();
   assert.equal(await storedCount(40, 500), idleLimits.burstCount + 3);
+});
+
+test('a development node stores a larger state after each pause, but not after each write', async (t) => {
+  await using cluster = nodeCluster({ nodes: 1 });
+  const notes = defineMachine({
+    initial: () => ({ text: 'x'.repeat(1_000_000), count: 0 }),
+    commands: { add: (state) => ++state.count },
+  });
+  const members = { [developmentId]: cluster.seat('a').endpoint };
+  const alone = { nodeId: developmentId, members, discovery: staticDiscovery(members) };
+  const options = { ...alone, stateMachine: notes, evidenceDirectory: temporaryDirectory(t) };
+  const node = await cluster.drive(cluster.begin('a', options));
+  const baseIndex = () => cluster.seat('a').layers?.replicas.partitions.get(1)?.storage.baseIndex;
+  async function storedCount(writeCount: number, pauseMs: number): Promise<number> {
+    const bases = new Set([baseIndex()]);
+    for (let count = 0; count < writeCount; count++) {
+      await cluster.drive(node.service(notes).add());
+      await cluster.run(pauseMs);
+      bases.add(baseIndex());
+    }
+    return bases.size - 1;
+  }
+  await storedCount(1, 1_000);
+  assert.equal(await storedCount(8, 200), 0);
+  assert.ok((await storedCount(12, 500)) < 12, 'the rate is limited');
+  assert.equal(await storedCount(3, 1_700), 3);
 });
 
 /** The directory as a kill would leave it. */

@@ -18,7 +18,10 @@ import { lastSnapshotBytes } from './stored.ts';
 export const idleLimits = {
   /** How long a partition must have had no write. */
   quietMs: 250,
+  /** For the smallest states of a development node. Those of `countedBytes` need `quietMs`. */
   developmentQuietMs: 10,
+  /** After such a pause an edit may follow, so a development node ignores the limits of its rate. */
+  developmentPauseMs: 1_500,
   /** A development node's timers may never pause. Its few writes then wait at most this long. */
   busyMs: 2_000,
   busyCountMax: 1_000,
@@ -56,29 +59,39 @@ export function nextIdlePartition(replicas: Replicas): Partition | undefined {
   // A replica that has stopped may never end its snapshot.
   if (idle.taking !== undefined && idle.taking.stopError === undefined) return undefined;
   const timeMs = nowMs(replicas);
-  if (timeMs < idle.notBeforeMs) return undefined;
+  const isLimited = timeMs < idle.notBeforeMs;
+  if (isLimited && !isDevelopment(replicas)) return undefined;
   for (const [partition, unsaved] of idle.unsaved) {
-    if (!isDue(replicas, unsaved, timeMs)) continue;
+    if (isLimited && timeMs - unsaved.lastMs < idleLimits.developmentPauseMs) continue;
+    if (!isDue(replicas, partition, unsaved)) continue;
     if (partition.stopError === undefined && isSnapshotUnderWay(partition)) continue;
     idle.unsaved.delete(partition);
     if (!needsSnapshotAtStop(replicas, partition)) continue;
-    const bytes = Math.max(stateBytesOf(replicas, partition) ?? 0, lastSnapshotBytes(partition));
+    const bytes = bytesOf(replicas, partition);
     if (bytes > idleLimits.stateBytesMax) continue;
     const { burstCount, pauseMs, countedBytes, developmentCountMin } = idleLimits;
     const countMin = isDevelopment(replicas) ? developmentCountMin : 1;
     const savedSinceMs = Math.max(idle.notBeforeMs, timeMs - (burstCount - 1) * pauseMs);
-    idle.notBeforeMs = savedSinceMs + Math.max(countMin, bytes / countedBytes) * pauseMs;
+    const costMs = Math.max(countMin, bytes / countedBytes) * pauseMs;
+    if (!isLimited) idle.notBeforeMs = savedSinceMs + costMs;
     idle.taking = partition;
     return partition;
   }
   return undefined;
 }
 
-function isDue(replicas: Replicas, { firstMs, lastMs, count }: Unsaved, timeMs: number): boolean {
-  const { quietMs, developmentQuietMs, busyMs, busyCountMax } = idleLimits;
+function isDue(replicas: Replicas, partition: Partition, unsaved: Unsaved): boolean {
+  const { firstMs, lastMs, count } = unsaved;
+  const { quietMs, developmentQuietMs, countedBytes, busyMs, busyCountMax } = idleLimits;
+  const timeMs = nowMs(replicas);
   if (!isDevelopment(replicas)) return timeMs - lastMs >= quietMs;
-  if (timeMs - lastMs >= developmentQuietMs) return true;
+  const share = Math.min(1, bytesOf(replicas, partition) / countedBytes);
+  if (timeMs - lastMs >= Math.max(developmentQuietMs, share * quietMs)) return true;
   return timeMs - firstMs >= busyMs && count <= busyCountMax;
+}
+
+function bytesOf(replicas: Replicas, partition: Partition): number {
+  return Math.max(stateBytesOf(replicas, partition) ?? 0, lastSnapshotBytes(partition));
 }
 
 function isDevelopment({ settings }: Replicas): boolean {

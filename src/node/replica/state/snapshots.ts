@@ -33,6 +33,8 @@ export interface Snapshots {
   preparingFor: 'peer' | 'checkpoint' | undefined;
   /** A checkpoint was applied while a snapshot was in progress: take another one afterwards. */
   isCheckpointDue: boolean;
+  /** A snapshot that was only to spare a replay has failed, which is logged once. */
+  hasOptionalFailed: boolean;
   /**
    * Earliest time to take the next snapshot for a peer, on the monotonic clock; set after the disk
    * was full.
@@ -92,6 +94,7 @@ export function newSnapshots(latest: Snapshot | undefined): Snapshots {
     pendingSessions: undefined,
     preparingFor: undefined,
     isCheckpointDue: false,
+    hasOptionalFailed: false,
     forPeerNotBeforeMs: 0,
     wait: undefined,
     receive: undefined,
