@@ -23,9 +23,9 @@ jobs:
     name: ${{ matrix.part }}
     runs-on: ubuntu-24.04
     timeout-minutes: 40
-    # Debian has the programs that the tests need. Node.js 20 only installs the project's own.
+    # Debian has the programs that the tests need.
     container: &debian
-      image: node:20-bookworm
+      image: node:26-bookworm
       # Tests mount small file systems, make network namespaces and trace system calls.
       options: --privileged --init
     strategy:
@@ -64,8 +64,7 @@ jobs:
         part:
           - nightly-files
           - compiler
-          - node-22
-          - node-26
+          - oldest-node
           - search
           - compare-releases
           - accidents
@@ -101,7 +100,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-node@v4
         with:
-          node-version: 24
+          node-version: 26
       - run: npm test
 
   alpine:
@@ -110,7 +109,7 @@ jobs:
     timeout-minutes: 40
     container:
       # The packaged Node.js needs glibc, so the tests run on that of the image.
-      image: node:24-alpine
+      image: node:26-alpine
       options: --init
     steps:
       - uses: actions/checkout@v4

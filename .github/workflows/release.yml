@@ -37,9 +37,10 @@ jobs:
       id-token: write
     steps:
       - *checkout
-      - uses: actions/setup-node@v4
+      - &node
+        uses: actions/setup-node@v4
         with:
-          node-version: 24
+          node-version: 26
       - run: npm run build
       - name: Name the repository, which npm compares with the provenance
         run: npm pkg set repository.type=git "repository.url=git+$GITHUB_SERVER_URL/$GITHUB_REPOSITORY.git"
@@ -54,6 +55,7 @@ jobs:
       pages: read
     steps:
       - *checkout
+      - *node
       - id: pages
         uses: actions/configure-pages@v5
       - run: npm run site

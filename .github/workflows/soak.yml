@@ -16,7 +16,7 @@ jobs:
     timeout-minutes: 360
     container:
       # As in ci.yml.
-      image: node:20-bookworm
+      image: node:26-bookworm
       options: --privileged --init
     steps:
       - uses: actions/checkout@v4
