@@ -33,18 +33,18 @@ jobs:
       matrix:
         part: [test, verify, slow-tests, slow-files, upgrade, installation]
     steps: &steps
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           # The tests of upgrades build earlier releases from the history.
           fetch-depth: 0
           persist-credentials: false
       - name: Let Git read a checkout that another user owns
         run: git config --system --add safe.directory '*'
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - name: Get the scenarios of etcd/raft
-        uses: actions/checkout@v4
+        uses: actions/checkout@v7
         with:
           repository: etcd-io/raft
           ref: v3.7.0
@@ -95,10 +95,10 @@ jobs:
       matrix:
         runner: [macos-15, windows-2025, ubuntu-24.04-arm]
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v4
+      - uses: actions/setup-node@v7
         with:
           node-version: 26
       - run: npm test
@@ -112,7 +112,7 @@ jobs:
       image: node:26-alpine
       options: --init
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - run: npm test

@@ -16,7 +16,7 @@ jobs:
     timeout-minutes: 5
     steps:
       - &checkout
-        uses: actions/checkout@v4
+        uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: The tag is the version of the package
@@ -38,7 +38,7 @@ jobs:
     steps:
       - *checkout
       - &node
-        uses: actions/setup-node@v4
+        uses: actions/setup-node@v7
         with:
           node-version: 26
       - run: npm run build
@@ -57,12 +57,12 @@ jobs:
       - *checkout
       - *node
       - id: pages
-        uses: actions/configure-pages@v5
+        uses: actions/configure-pages@v6
       - run: npm run site
         env:
           SITE_BASE: ${{ steps.pages.outputs.base_path }}/
           SITE_SOURCE_URL: ${{ github.server_url }}/${{ github.repository }}/blob/${{ github.ref_name }}
-      - uses: actions/upload-pages-artifact@v3
+      - uses: actions/upload-pages-artifact@v5
         with:
           path: .kommander/site
 
@@ -76,4 +76,4 @@ jobs:
       pages: write
       id-token: write
     steps:
-      - uses: actions/deploy-pages@v4
+      - uses: actions/deploy-pages@v5
