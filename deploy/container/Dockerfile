@@ -2,7 +2,7 @@
 # In the installed package, or in a clone after `npm run build`:
 #   docker build -f deploy/container/Dockerfile -t kommander .
 
-FROM node:24-bookworm-slim AS build
+FROM node:26-bookworm-slim AS build
 RUN apt-get update && apt-get install --yes --no-install-recommends tini
 WORKDIR /image/usr/local/lib/kommander
 COPY package*.json ./
@@ -14,10 +14,8 @@ COPY LICENSE deploy/container/health.mjs ./
 COPY proto proto/
 COPY dist dist/
 WORKDIR /image
-# The call of node fails on a base older than 24.6, whose image would not start.
 RUN rm -rf usr/local/lib/kommander/dist/.modules \
  && find . -type f \( -name '*.d.ts' -o -name '*.map' -o -name '*.tsbuildinfo' \) -delete \
- && node --max-old-space-size-percentage=75 --eval 0 \
  && ldd /usr/local/bin/node > /tmp/libraries \
  && cp --parents --dereference /usr/local/bin/node /usr/bin/env $(grep -o '/[^ ]*' /tmp/libraries) . \
  && cp /usr/bin/tini usr/local/bin/ \

@@ -1,7 +1,7 @@
 # Your project in /app, on the image "kommander". It serves for a module and for a program of your own.
 # Copy this file and .dockerignore into the project. See docs/operate/deploy.md#build-your-image.
 
-FROM node:24-bookworm-slim AS build
+FROM node:26-bookworm-slim AS build
 WORKDIR /app
 COPY . ./
 RUN npm ci --omit=dev --no-audit --no-fund \
