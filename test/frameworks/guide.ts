@@ -50,10 +50,10 @@ const frameworks: readonly Framework[] = [
   {
     name: 'sveltekit',
     packages: {
-      '@sveltejs/adapter-node': '6.0.6',
-      '@sveltejs/kit': '3.7.0',
-      '@sveltejs/vite-plugin-svelte': '7.4.0',
-      svelte: '5.63.0',
+      '@sveltejs/adapter-node': '6.0.7',
+      '@sveltejs/kit': '3.7.1',
+      '@sveltejs/vite-plugin-svelte': '7.5.0',
+      svelte: '5.66.0',
       vite: '8.4.6',
     },
     files: {
@@ -72,13 +72,14 @@ const frameworks: readonly Framework[] = [
   {
     name: 'nest',
     packages: {
-      '@nestjs/cli': '12.0.15',
-      '@nestjs/common': '12.7.2',
-      '@nestjs/core': '12.7.0',
-      '@nestjs/platform-express': '12.6.3',
-      '@types/node': '24.19.2',
+      '@nestjs/cli': '12.1.0',
+      '@nestjs/common': '12.9.0',
+      '@nestjs/core': '12.9.0',
+      '@nestjs/platform-express': '12.9.0',
+      '@types/node': '26.6.13',
       'reflect-metadata': '0.2.2',
       rxjs: '7.8.2',
+      // The command `nest` refuses TypeScript 7, which lacks the compiler API that it calls.
       typescript: '6.0.3',
     },
     files: {
@@ -128,7 +129,7 @@ for (const framework of frameworks) {
 function writeProject(t: TestContext, framework: Framework): string {
   const { name, packages, folder, ending = '' } = framework;
   const cwd = temporaryDirectory(t);
-  const { kommander: _, ...dependencies } = { ...packages, zod: '4.6.7' } as Record<string, string>;
+  const { kommander: _, ...dependencies } = { ...packages, zod: '4.7.4' } as Record<string, string>;
   const files = new Map(Object.entries(framework.files));
   files.set('package.json', JSON.stringify({ type: 'module', dependencies }));
   files.set(`${folder}/board.ts`, filesOf('docs/build/web-pages.md').get('board.ts') ?? '');
