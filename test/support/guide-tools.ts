@@ -9,7 +9,7 @@ import { filesOf } from './pages.ts';
 import { toolVersions } from './toolchains.ts';
 
 export const guidePackages: readonly string[] = [
-  ...['zod@4.6.7', `esbuild@${toolVersions.esbuild}`],
+  ...['zod@4.7.4', `esbuild@${toolVersions.esbuild}`],
   ...['vitest@5.1.2', 'vite@8.4.6'],
   ...['jest@30.5.2', '@swc/jest@0.2.39', '@swc/core@1.16.32'],
 ];

@@ -23,9 +23,9 @@ export interface Toolchain {
 
 export const toolVersions = {
   esbuild: '0.28.2',
-  tsx: '4.23.16',
+  tsx: '4.23.18',
   bun: '1.5.0',
-  deno: '2.9.6',
+  deno: '2.9.10',
 } as const;
 
 const withoutThreads = { sqlite: 'MISSING_DEPENDENCY', worker: 'MISSING_DEPENDENCY' } as const;
