@@ -12,7 +12,8 @@ import { root } from '../test/support/pages.ts';
 import { freePorts } from '../test/support/ports.ts';
 import { allReady } from '../test/support/ready.ts';
 
-const packages = ['@keyv/test-suite@2.1.2', 'keyv@5.6.0', 'vitest@4.1.12'];
+/** The suite is written for Keyv 5, and calls what Keyv 6 has changed or removed. */
+const packages = ['@keyv/test-suite@2.1.2', 'keyv@5.6.0', 'vite@8.4.6', 'vitest@5.1.2'];
 
 /** Keyv hides an expired value by itself, so the last test asks the server. */
 const testText = (url: string): string => `
