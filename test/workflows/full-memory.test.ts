@@ -215,12 +215,12 @@ test('unsettled runs stop another service only for a moment, beside runs that fi
   for (let count = 0; count < 40; count++) await flows.start(sleeper, undefined);
   let refusedCount = 0;
   for (let second = 0; second < 240; second++) {
-    if (second % 5 === 0) await isAccepted(flows.start(order, undefined));
+    await isAccepted(flows.start(order, undefined));
     if (!(await isAccepted(cluster.node().service(bank).deposit(payment)))) refusedCount += 1;
     await cluster.advance(1_000);
   }
   assert.ok((await flows.list({ unsettled: true })).length >= 40);
-  assert.ok(refusedCount <= 6, `${refusedCount} deposits were refused`);
+  assert.ok(refusedCount <= 4, `${refusedCount} deposits were refused`);
   await flows.close();
 });
 
