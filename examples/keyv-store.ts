@@ -1,4 +1,4 @@
-// A store for Keyv (keyv.org) on the keys of `kommander serve`. Values with a time to live expire
+// A store for Keyv 6 (keyv.org) on the keys of `kommander serve`. Values with a time to live expire
 // in the cluster. `npm run test:keyv` runs Keyv's own test suite against it.
 //
 //   const cache = new Keyv({ store: new KommanderStore(createClient({ urls })) });
@@ -7,9 +7,9 @@ import { EventEmitter } from 'node:events';
 import type { Client } from 'kommander/client';
 
 export class KommanderStore extends EventEmitter {
-  /** Keyv offers `iterator` only for dialects that it knows. */
-  readonly opts = { dialect: 'etcd' };
-  /** Keyv sets it, and puts it with a colon before every key. */
+  /** Tells Keyv to give `set` a time of expiry, and to leave the namespace to the store. */
+  readonly capabilities = { expires: true };
+  /** Keyv sets it, if it has one. It stands with a colon before every key. */
   namespace: string | undefined;
   readonly #client: Client;
 
@@ -19,16 +19,39 @@ export class KommanderStore extends EventEmitter {
   }
 
   async get<Value>(key: string): Promise<Value | undefined> {
-    return (await this.#client.get(key))?.text() as Value | undefined;
+    return (await this.#client.get(this.#prefix() + key))?.text() as Value | undefined;
   }
 
-  async set(key: string, value: string, ttl?: number): Promise<void> {
-    const ttlMs = ttl === undefined ? undefined : Math.max(1, Math.ceil(ttl));
-    await this.#client.put(key, value, { ttlMs });
+  getMany<Value>(keys: string[]): Promise<(Value | undefined)[]> {
+    return Promise.all(keys.map((key) => this.get<Value>(key)));
+  }
+
+  async has(key: string): Promise<boolean> {
+    return (await this.get(key)) !== undefined;
+  }
+
+  hasMany(keys: string[]): Promise<boolean[]> {
+    return Promise.all(keys.map((key) => this.has(key)));
+  }
+
+  /** @param expires in milliseconds since 1970 */
+  async set(key: string, value: unknown, expires?: number): Promise<boolean> {
+    if (typeof value !== 'string') throw new TypeError('Keyv must serialize values to text');
+    const ttlMs = expires === undefined ? undefined : Math.max(1, Math.ceil(expires - Date.now()));
+    await this.#client.put(this.#prefix() + key, value, { ttlMs });
+    return true;
+  }
+
+  setMany(entries: { key: string; value: unknown; expires?: number }[]): Promise<boolean[]> {
+    return Promise.all(entries.map(({ key, value, expires }) => this.set(key, value, expires)));
   }
 
   async delete(key: string): Promise<boolean> {
-    return (await this.#client.delete(key)) !== undefined;
+    return (await this.#client.delete(this.#prefix() + key)) !== undefined;
+  }
+
+  deleteMany(keys: string[]): Promise<boolean[]> {
+    return Promise.all(keys.map((key) => this.delete(key)));
   }
 
   async clear(): Promise<void> {
@@ -36,13 +59,13 @@ export class KommanderStore extends EventEmitter {
   }
 
   async *iterator<Value>(): AsyncGenerator<(string | Awaited<Value>)[], void> {
-    for await (const found of this.#client.list({ prefix: this.#prefix(), values: true }))
-      yield [found.key, found.text()];
+    const prefix = this.#prefix();
+    for await (const found of this.#client.list({ prefix, values: true }))
+      yield [found.key.slice(prefix.length), found.text()];
   }
 
-  /** Without a namespace, `clear` would delete the keys of all other programs. */
+  /** Never empty, or `clear` would delete the keys of all other programs. */
   #prefix(): string {
-    if (!this.namespace) throw new Error('clear and iterator need a namespace');
-    return `${this.namespace}:`;
+    return `${this.namespace || 'keyv'}:`;
   }
 }

@@ -1,4 +1,4 @@
-// `npm run test:keyv`: runs Keyv's own test suite, unchanged, against a real server through
+// `npm run test:keyv`: runs Keyv's own test suite against a real server through
 // examples/keyv-store.ts. The suite is downloaded once, and stays in `.kommander/`.
 
 import { spawn, spawnSync } from 'node:child_process';
@@ -12,8 +12,10 @@ import { root } from '../test/support/pages.ts';
 import { freePorts } from '../test/support/ports.ts';
 import { allReady } from '../test/support/ready.ts';
 
-/** The suite is written for Keyv 5, and calls what Keyv 6 has changed or removed. */
-const packages = ['@keyv/test-suite@2.1.2', 'keyv@5.6.0', 'vite@8.4.6', 'vitest@5.1.2'];
+const packages = ['@keyv/test-suite@2.1.2', 'keyv@6.3.0', 'vite@8.4.6', 'vitest@5.1.2'];
+
+/** These call what only Keyv 5 has, for which the suite is written. Two tests below replace them. */
+const outdated = 'deleteMany.* with nonexistent keys|BigInt using other serializer';
 
 /** Keyv hides an expired value by itself, so the last test asks the server. */
 const testText = (url: string): string => `
@@ -28,6 +30,16 @@ const store = () => new KommanderStore(client);
 
 keyvTestSuite(test, Keyv, store);
 keyvIteratorTests(test, Keyv, store);
+
+test.it('deleteMany answers false for each missing key', async ({ expect }) => {
+  expect(await new Keyv({ store: store() }).deleteMany(['no', 'none'])).toEqual([false, false]);
+});
+
+test.it('a value can be a BigInt', async ({ expect }) => {
+  const keyv = new Keyv({ store: store() });
+  await keyv.set('large', 2n ** 63n);
+  expect(await keyv.get('large')).toBe(2n ** 63n);
+});
 
 test.it('an expired value leaves the server', async ({ expect }) => {
   await new Keyv({ store: store() }).set('brief', 'value', 1000);
@@ -48,6 +60,7 @@ try {
   await allReady([server]);
   writeFileSync(path.join(project, 'keyv.test.js'), testText(server.url));
   const words = [vitest, 'run', '--root', project, '--testTimeout', '20000'];
+  words.push('--testNamePattern', `^(?!.*(?:${outdated}))`);
   const suite = spawn(process.execPath, words, { stdio: 'inherit' });
   await once(suite, 'exit');
   process.exitCode = suite.exitCode ?? 1;
@@ -60,7 +73,13 @@ try {
 function install(): void {
   mkdirSync(project, { recursive: true });
   writeFileSync(path.join(project, 'package.json'), '{ "private": true, "type": "module" }');
-  const quiet = ['--ignore-scripts', '--no-audit', '--no-fund', '--loglevel=error'];
+  const quiet = [
+    '--ignore-scripts',
+    '--legacy-peer-deps',
+    '--no-audit',
+    '--no-fund',
+    '--loglevel=error',
+  ];
   const options = { cwd: project, stdio: 'inherit' } as const;
   if (spawnSync('npm', ['install', ...quiet, ...packages], options).status !== 0)
     throw new Error(`npm could not install ${packages.join(', ')}`);
