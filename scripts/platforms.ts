@@ -10,6 +10,9 @@ import { inDirectory } from '../test/support/pages.ts';
 import { build, fail } from './bootstrap.mjs';
 import { foreignNode } from './installed-command.ts';
 
+/** npm does not have every release for Windows. */
+const windowsVersion = '26.15.0';
+
 const parts = ['windows', 'arm', 'mixed'];
 const chosen = process.argv.length > 2 ? process.argv.slice(2) : parts;
 
@@ -36,7 +39,7 @@ for (const part of chosen) {
 async function* trialsOf(part: string, directory: string): AsyncGenerator<string> {
   using platform =
     part === 'windows'
-      ? underWine(foreignNode('win-x64', process.versions.node))
+      ? underWine(foreignNode('win-x64', windowsVersion))
       : underQemu(foreignNode('linux-arm64', process.versions.node));
   if (part !== 'mixed') yield* readmeTrials(directory, platform);
   yield* clusterTrials(directory, {

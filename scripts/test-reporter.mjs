@@ -29,7 +29,7 @@ const clearLine = process.stdout.isTTY ? '\r\x1b[K' : '';
  * @property {Map<string, TestProcess>} processes by the file that the runner starts
  * @property {Map<string, Counts>} folders those whose line is not printed yet
  * @property {number} testCount
- * @property {boolean} [isLive] Node.js 22 may report tests after the end of their process
+ * @property {boolean} [isLive] Node.js 26.0 may report tests after the end of their process
  * @property {Map<string, number>} msByFile
  *
  * @typedef {{ passed: number, failed: number, skipped: number, 'failed process': number }} Counts
