@@ -178,8 +178,11 @@ test('a refused command names the flag, and says how it has read a time', async 
     [[...restore, '--attempt', '0'], /: --attempt must/],
     [['backup', 'list', '--from', 'ftp://x'], /: --from has/],
     [['backup', 'check', '--from', 'ftp://x'], /: --from has/],
-    [unquoted, /too many arguments.*quotes/],
-    [[...unquoted, '--output', 'json'], /too many arguments.*quotes/],
+    [unquoted, /too many arguments.* but got 1; put a value with spaces in quotes\n/],
+    [
+      [...unquoted, '--output', 'json'],
+      /too many arguments.* but got 1; put a value with spaces in quotes/,
+    ],
   ] as const) {
     const { code, stderr } = await runCommand(words);
     assert.match(stderr, message);

@@ -49,11 +49,14 @@ const intendedFlags: Readonly<Record<string, string>> = { http: '--url', json: '
 
 /**
  * Adds a hint to some of Commander's errors. "Too many arguments" is mostly caused by an unquoted
- * value with spaces.
+ * value with spaces. That may be a secret, so Commander's list of the arguments is left out.
  */
 export function withHint(message: string): string {
   return message
-    .replace(/^(error: too many arguments.*)\./, '$1; put a value with spaces in quotes')
+    .replace(
+      /^(error: too many arguments.*? but got \d+)(?::.*)?\./s,
+      '$1; put a value with spaces in quotes',
+    )
     .replace(
       /^(error: unknown option '--(http|json)(?:=.*)?')(?:\n\(Did you mean .*)?/,
       (_all, problem: string, flag: string) => `${problem}; did you mean ${intendedFlags[flag]}?`,
