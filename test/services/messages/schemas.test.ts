@@ -105,6 +105,7 @@ const Cents = z.number().transform(toCents);
 const many = (value: unknown) =>
   Object.fromEntries(Array.from({ length: 80 }, (_, at) => [`field${at}`, value]));
 
+const TextCents = z.coerce.number().transform((it) => 100 * it);
 const Day = z.string().transform((text) => new Date(text));
 /** The schema of a receiver, what it is sent, and what it gets; nothing if the message fails. */
 const cases: Record<string, readonly [Schema, unknown, unknown?]> = {
@@ -123,13 +124,13 @@ const cases: Record<string, readonly [Schema, unknown, unknown?]> = {
     z.object({ amount: Cents, on: Day }),
     { amount: 3, on: '2020' },
   ],
-  'an amount that also changes its type': [z.coerce.number().transform((it) => 100 * it), '290'],
+  'an amount that also changes its type': [TextCents, '290'],
   'an amount in a Map of dates': [
     z.map(z.string(), z.object({ amount: Cents, on: Day })),
     new Map([['bob', { amount: 3, on: '2020' }]]),
   ],
   'an amount that changes its type, beside a date': [
-    z.object({ on: Day, amount: z.coerce.number().transform((it) => 100 * it) }),
+    z.object({ on: Day, amount: TextCents }),
     { on: '2020', amount: '290' },
   ],
   'an amount before a changed text in a tuple, beside a date': [
@@ -149,6 +150,31 @@ const cases: Record<string, readonly [Schema, unknown, unknown?]> = {
   'an amount after many trimmed fields, beside a date': [
     z.object({ ...(many(z.string().trim()) as object), amount: Euros, on: Day }),
     { ...many(' a'), amount: 290, on: '2020' },
+  ],
+  'such an amount after many dates': [
+    z.object({ days: z.record(z.string(), Day), more: z.object({ amount: TextCents }) }),
+    { days: many('2020'), more: { amount: '290' } },
+  ],
+  'such amounts before a zero, beside a date': [
+    z.object({ on: Day, amounts: z.array(TextCents) }),
+    { on: '2020', amounts: [...Array<string>(70).fill('290'), '0'] },
+  ],
+  'such amounts in tuples with other numbers': [
+    z.array(z.tuple([TextCents, z.string().transform(Number)])),
+    Array.from({ length: 40 }, () => ['290', '1']),
+  ],
+  'a list that the schema sorts by its dates': [
+    z
+      .array(z.object({ on: Day, note: z.string() }))
+      .transform((all) => all.toSorted((one, other) => +one.on - +other.on)),
+    [
+      { on: '2021', note: 'b' },
+      { on: '2020', note: 'a' },
+    ],
+    [
+      { on: new Date('2020'), note: 'a' },
+      { on: new Date('2021'), note: 'b' },
+    ],
   ],
   'changed keys of a Map, beside a date': [
     z.object({ on: Day, pay: z.map(z.string().toLowerCase(), z.number()) }),
@@ -203,6 +229,21 @@ for (const [name, [take, sent, expected]] of Object.entries(cases))
       expected === undefined ? [[], ['CONVERTED_TWICE']] : [[expected], []],
     );
   });
+
+test('a schema runs a bounded number of times for a message, and fewer for a long one', async () => {
+  const counts: number[] = [];
+  for (const note of ['', 'x'.repeat(60_000)]) {
+    let count = 0;
+    const counted = z.string().refine(() => ++count > 0);
+    const take = z.object({ note: counted, days: z.record(z.string(), Day) });
+    const sent: unknown = { note, days: many('2020') };
+    const bank = bankWith({ take }, () => sent as Payment);
+    await using cluster = await testCluster({ nodes: 1, machines: { bank } });
+    await cluster.node().service(bank).pay({ to: '', amount: 0 }, { waitForMessages: true });
+    counts.push(count);
+  }
+  assert.deepEqual(counts, [2 + 64, 2 + 8]);
+});
 
 test('the call of a workflow is converted like that of any caller', async () => {
   const bank = bankWith({ take: Transfer });

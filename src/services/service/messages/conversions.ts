@@ -25,8 +25,8 @@ interface Conversion {
 /** The entries of Maps and Sets, so that each is listed once. */
 type Lists = Map<Map<unknown, unknown> | Set<unknown>, unknown[]>;
 
-/** How many converted fields of one message are tried alone, each by a run of the schema. */
-const conversionsMax = 64;
+/** A field that is tried alone costs a run of the schema. These limit the runs for a message. */
+const trialLimits = { countMax: 64, charsMax: 524_288 } as const;
 
 /** Throws what `parsed` throws. */
 export function* outputOf(schema: Schema | undefined, senderInput: unknown): Parsing<unknown> {
@@ -59,21 +59,26 @@ export function* unrepeatablePath(
   // gets its input again, with only some of the conversions.
   const outputWith = (some: readonly Conversion[]): Parsing<unknown> =>
     outputIfValid(schema, encodeValue(withConversions(decodeValue(texts.input), some)));
-  const alike = all.filter(keepsType);
+  const { countMax, charsMax } = trialLimits;
+  const trialCount = Math.min(countMax, Math.floor(charsMax / texts.input.length));
+  const alike = withoutMoved(all.filter(keepsType));
   if (alike.length > 0) {
     const output = yield* outputWith(alike);
     if (output === undefined) {
       // The message fails in any case, and this only finds the value that its error names.
-      for (const each of onePerField(alike))
-        if (changedIn(yield* outputWith([each]), [each])) return each.path;
+      for (const field of fieldsOf(alike).slice(0, trialCount)) {
+        const path = changedIn(yield* outputWith(field), field);
+        if (path !== undefined) return path;
+      }
       return [];
     }
     const path = changedIn(output, alike);
     if (path !== undefined) return path;
   }
-  for (const each of onePerField(all.filter((conversion) => !keepsType(conversion)))) {
-    const output = yield* outputWith([each]);
-    if (output !== undefined && changedIn(output, [each])) return each.path;
+  for (const field of fieldsOf(all.filter((each) => !keepsType(each))).slice(0, trialCount)) {
+    const output = yield* outputWith(field);
+    const path = output === undefined ? undefined : changedIn(output, field);
+    if (path !== undefined) return path;
   }
   return undefined;
 }
@@ -93,13 +98,26 @@ function keepsType({ input, output }: Conversion): boolean {
   return typeOf(input) === typeOf(output);
 }
 
-/** Of too many conversions, one item of a list stands for all that change alike. */
-function onePerField(conversions: readonly Conversion[]): readonly Conversion[] {
-  if (conversions.length <= conversionsMax) return conversions;
-  const fieldOf = ({ path, input, output }: Conversion): string =>
-    path.join('.').replace(/\b\d+\b/g, '') + typeOf(input) + typeOf(output);
-  const byField = new Map(conversions.map((each) => [fieldOf(each), each]));
-  return [...byField.values()].slice(0, conversionsMax);
+/** Leaves out the values that have only changed places, as in a list that the schema sorts. */
+function withoutMoved(conversions: readonly Conversion[]): Conversion[] {
+  const groups = Map.groupBy(conversions, ({ path }) => path.join('.').replace(/\b\d+\b/g, ''));
+  const sorted = (group: readonly Conversion[], side: 'input' | 'output'): string[] =>
+    group.map((each) => encodeValue(each[side])).sort();
+  return [...groups.values()]
+    .filter((group) => !isDeepStrictEqual(sorted(group, 'input'), sorted(group, 'output')))
+    .flat();
+}
+
+/**
+ * Groups the values that change alike at one place in the items of a list, which share a schema.
+ * Dates come last, because a message may have many, and they are seldom converted any further.
+ */
+function fieldsOf(conversions: readonly Conversion[]): Conversion[][] {
+  const nameOf = ({ path, input, output }: Conversion): string =>
+    path.join('.').replace(/\b\d+\b/, '') + typeOf(input) + typeOf(output);
+  const rankOf = ([first]: readonly Conversion[]): number => Number(first?.output instanceof Date);
+  const fields = [...Map.groupBy(conversions, nameOf).values()];
+  return fields.sort((one, other) => rankOf(one) - rankOf(other));
 }
 
 /** The output as a receiver would get it, and so comparable with the first. */
