@@ -224,6 +224,32 @@ test('unsettled runs stop another service only for a moment, beside runs that fi
   await flows.close();
 });
 
+test('completed runs that fill a quota for seconds shrink no unsettled run (slow)', async () => {
+  const quota = { quotaBytes: 4_000_000, checkpointBytes: 200_000 };
+  await using cluster = await testCluster({ nodes: 1, machines, ...quota });
+  const flows = openWorkflows(cluster.node());
+  const order = defineWorkflow('order', async (flow) => {
+    const undo = (): Promise<void> => Promise.reject(new Error('the provider is down'));
+    await flow.step('book', () => 1, { attempts: 1, undo });
+    await flow.step('fetch', () => 'x'.repeat(100_000));
+    throw new Error('no');
+  });
+  flows.work([order, page], { concurrency: 1, ...quiet });
+  const ids = [...'012345'];
+  for (const id of ids) await flows.start(order, undefined, { id });
+  await cluster.advance(2_000);
+  let refusedCount = 0;
+  for (let second = 0; second < 25; second++) {
+    for (let count = 0; count < 5; count++)
+      if (!(await isAccepted(flows.start(page, false)))) refusedCount += 1;
+    await cluster.advance(1_000);
+  }
+  assert.ok(refusedCount >= 15, `the quota has refused only ${refusedCount} starts`);
+  for (let second = 0; second < 15; second++) await cluster.advance(1_000);
+  for (const id of ids) await flows.retry(order, id);
+  await flows.close();
+});
+
 test('accepted runs wait for their room in a quota, and all end (slow)', async () => {
   const options = { nodes: 1, machines, quotaBytes: 1_000_000, checkpointBytes: 200_000 };
   await using cluster = await testCluster(options);

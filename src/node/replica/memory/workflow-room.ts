@@ -44,18 +44,28 @@ export function ownRoomOf({ memoryWatch, serviceSteps }: Replicas): Room {
 
 /** The share of their usual room that unsettled runs can have now. */
 export function ownUnsettledShareOf(replicas: Replicas): number {
-  const { status } = replicas.memoryWatch;
-  let otherBytes = 0;
-  if (status.quotaBytes !== undefined)
-    for (const partition of replicas.partitions.values()) {
-      if (!holdsState(partition)) continue;
-      const { isWorkflows, _room } = partition.versionState?.facts ?? {};
-      otherBytes += (isWorkflows ? _room?.begunBytes : stateBytesOf(replicas, partition)) ?? 0;
-    }
-  return unsettledShareOf(status, otherBytes);
+  return unsettledShareOf(replicas.memoryWatch.status, otherBytesOf(replicas));
 }
 
-/** @param otherBytes the part of the quota that other services take, and runs that have begun */
+/** Whether the quota is full, and mostly of what will stay, unlike runs that have just ended. */
+export function isQuotaTaken(replicas: Replicas): boolean {
+  const { isRefusing, nearestLimit, quotaBytes = Infinity } = replicas.memoryWatch.status;
+  return isRefusing && nearestLimit === 'quota' && otherBytesOf(replicas) > quotaBytes / 2;
+}
+
+/** The part of a quota that other services take, and runs that have begun. */
+function otherBytesOf(replicas: Replicas): number {
+  if (replicas.memoryWatch.status.quotaBytes === undefined) return 0;
+  let bytes = 0;
+  for (const partition of replicas.partitions.values()) {
+    if (!holdsState(partition)) continue;
+    const { isWorkflows, _room } = partition.versionState?.facts ?? {};
+    bytes += (isWorkflows ? _room?.begunBytes : stateBytesOf(replicas, partition)) ?? 0;
+  }
+  return bytes;
+}
+
+/** @param otherBytes by `otherBytesOf` */
 export function unsettledShareOf(status: MemoryStatus, otherBytes: number): number {
   const { quotaBytes = Infinity, isRefusing } = status;
   if (isRefusing || isTight(status)) return unsettledShareMin;

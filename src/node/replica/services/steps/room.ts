@@ -6,7 +6,12 @@ import type { NodeId } from '../../../../ports/transport.ts';
 import { timestampWallMs } from '../../../../time/timestamp.ts';
 import { callInBackground, nodesOf, takesCalls } from '../../../peers/index.ts';
 import { limitsIn } from '../../../shared/index.ts';
-import { ownRoomOf, ownUnsettledShareOf, roomTopic } from '../../memory/workflow-room.ts';
+import {
+  isQuotaTaken,
+  ownRoomOf,
+  ownUnsettledShareOf,
+  roomTopic,
+} from '../../memory/workflow-room.ts';
 import type { Replicas } from '../../state/context.ts';
 import type { Partition } from '../../state/partition.ts';
 import type { PeerRoom } from '../../state/services/steps.ts';
@@ -69,15 +74,14 @@ export function tickRoom(replicas: Replicas): void {
 }
 
 function noteUnsettledShare(replicas: Replicas): void {
-  const { serviceSteps, node, settings, memoryWatch } = replicas;
+  const { serviceSteps, node, settings } = replicas;
   const share = ownUnsettledShareOf(replicas);
   const [earlier, present] = serviceSteps.unsettledShares;
   // Unlike a heap, a quota has no peaks of garbage, and other services are refused meanwhile. The
   // first round is for dropping ended runs.
-  const { isRefusing, nearestLimit } = memoryWatch.status;
-  const wasOverQuota = serviceSteps.isOverQuota;
-  serviceSteps.isOverQuota = isRefusing && nearestLimit === 'quota';
-  if (wasOverQuota && serviceSteps.isOverQuota) serviceSteps.unsettledShares = [share, share];
+  const wasTaken = serviceSteps.isQuotaTaken;
+  serviceSteps.isQuotaTaken = isQuotaTaken(replicas);
+  if (wasTaken && serviceSteps.isQuotaTaken) serviceSteps.unsettledShares = [share, share];
   else if (node.tickCount < serviceSteps.sharesUntilTick)
     serviceSteps.unsettledShares = [earlier, Math.max(present, share)];
   else {

@@ -39,8 +39,8 @@ export interface ServiceSteps<Partition> {
   unsettledShares: readonly [earlier: number, present: number];
   /** When the present one of those periods ends. */
   sharesUntilTick: number;
-  /** Whether the quota was full when those shares were last noted. */
-  isOverQuota: boolean;
+  /** What `isQuotaTaken` gave when those shares were last noted. */
+  isQuotaTaken: boolean;
   readonly peerRooms: Map<NodeId, PeerRoom>;
   /** The partitions whose step `room` is not applied yet. */
   readonly tellingRoom: Set<Partition>;
@@ -127,7 +127,7 @@ export function newServiceSteps<Partition>(): ServiceSteps<Partition> {
     shortageCount: 0,
     unsettledShares: [1, 1],
     sharesUntilTick: 0,
-    isOverQuota: false,
+    isQuotaTaken: false,
     peerRooms: new Map(),
     tellingRoom: new Set(),
     switchingMachines: new Set(),
