@@ -14,7 +14,7 @@ import { allReady } from '../test/support/ready.ts';
 
 const packages = ['@keyv/test-suite@2.1.2', 'keyv@6.3.0', 'vite@8.4.6', 'vitest@5.1.2'];
 
-/** These call what only Keyv 5 has, for which the suite is written. Two tests below replace them. */
+/** The suite is for Keyv 5, and these call what only that has. Two tests below replace them. */
 const outdated = 'deleteMany.* with nonexistent keys|BigInt using other serializer';
 
 /** Keyv hides an expired value by itself, so the last test asks the server. */

@@ -235,7 +235,7 @@ test('completed runs that fill a quota for seconds shrink no unsettled run (slow
     throw new Error('no');
   });
   flows.work([order, page], { concurrency: 1, ...quiet });
-  const ids = [...'012345'];
+  const ids = '012345'.split('');
   for (const id of ids) await flows.start(order, undefined, { id });
   await cluster.advance(2_000);
   let refusedCount = 0;

@@ -276,7 +276,7 @@ test('children have room of their own beside the parents that fill it', () => {
 
 test('the children of a workflow may take a third of the room beside what fills it', () => {
   const flows = new WorkflowService();
-  const children = [...'012345'].map((key) => child(`a${key}`, { target: 'a', key }));
+  const children = '012345'.split('').map((key) => child(`a${key}`, { target: 'a', key }));
   flows.save('parent', 'waiting', [large('p'), large('q'), large('r'), ...children]);
   tell(flows);
   assert.equal(takeAll(flows, 'waiting', [done('s', { size: 3_000 })]).length, 3);
@@ -284,7 +284,7 @@ test('the children of a workflow may take a third of the room beside what fills 
 
 test('children with a worker are not expected to grow as their parent has', () => {
   const flows = withBacklog(1);
-  const children = [...'uvwxyz'].map((key) => child(`a${key}`, { target: 'a', key }));
+  const children = 'uvwxyz'.split('').map((key) => child(`a${key}`, { target: 'a', key }));
   const take = (shard: string) =>
     (flows.send('take', { shard, workflows: ['a'], count: 9, leaseMs }) as Taken).claims;
   const takeReady = () => backlogsOf(flows.state).flatMap(([shard]) => take(shard));

@@ -20,7 +20,7 @@ export const idleLimits = {
   quietMs: 250,
   /** For the smallest states of a development node. Those of `countedBytes` need `quietMs`. */
   developmentQuietMs: 10,
-  /** After such a pause an edit may follow, so a development node ignores the limits of its rate. */
+  /** An edit may follow such a pause, so a development node then ignores the limits of its rate. */
   developmentPauseMs: 1_500,
   /** A development node's timers may never pause. Its few writes then wait at most this long. */
   busyMs: 2_000,
