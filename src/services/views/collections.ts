@@ -100,7 +100,8 @@ const mapMethods: Fields = {
     return (this.has(key) ? this : this.set(key, value)).get(key);
   },
   getOrInsertComputed(this: AnyMap, key: unknown, make: (key: unknown) => unknown) {
-    return (this.has(key) ? this : this.set(key, make(key))).get(key);
+    // As a key, -0 becomes 0.
+    return (this.has(key) ? this : this.set(key, make(key === 0 ? 0 : key))).get(key);
   },
 };
 
