@@ -306,7 +306,7 @@ test('the replay goes on through a merge, with the keys of both partitions (slow
 test('the replay goes on after a gap, and may begin but not end in one (slow)', async () => {
   let isAway = false;
   const store = memoryStore(() => assert.ok(!isAway, 'connection refused'));
-  const backup = { to: store, heldBytesMax: 1_024 };
+  const backup = { to: store, heldBytesMax: 1_600 };
   await using cluster = await testCluster({
     nodes: 1,
     machines: { from },
@@ -314,7 +314,7 @@ test('the replay goes on after a gap, and may begin but not end in one (slow)', 
     backup,
   });
   const node = cluster.node();
-  // One command is more than the node holds for the backup.
+  // The node holds one command for the backup, so that only the outage makes a gap, but not two.
   const show = 'x'.repeat(1_000);
   const add = async (): Promise<Date> => {
     await node.service(from).add({ show, seats: 1 });
