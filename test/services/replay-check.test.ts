@@ -2,7 +2,7 @@
 // so soon that an edit seldom meets a replay.
 
 import assert from 'node:assert/strict';
-import { cpSync, readdirSync, writeFileSync } from 'node:fs';
+import { cpSync, existsSync, readdirSync, readlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { developmentId } from '../../src/base/node-limits.ts';
@@ -19,6 +19,7 @@ import { idleLimits } from '../../src/node/replica/snapshots/idle.ts';
 import { OutcomeFiles } from '../../src/node/shared/outcome-files.ts';
 import { CommitPace } from '../../src/sqlite/commit-pace.ts';
 import { type Database, sqlite } from '../../src/sqlite/index.ts';
+import { lacks } from '../support/needs.ts';
 import { electionMs, nodeCluster } from '../support/node-cluster.ts';
 import { named, skip } from '../support/skipping.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
@@ -250,10 +251,35 @@ test('a node without writes spends more time on the outcomes that wait', async (
   assert.equal(replayCheck.pending.size, 0);
 });
 
+test('few files stay open, and none after a tick or the end of the node', {
+  skip: lacks('Linux'),
+}, async (t) => {
+  const { cluster, deposit, folder } = await started(t);
+  const { replayCheck } = cluster.seat('a').layers?.replicas ?? assert.fail();
+  const isOwn = (name: string): boolean =>
+    existsSync(`/proc/self/fd/${name}`) && readlinkSync(`/proc/self/fd/${name}`).startsWith(folder);
+  const openCount = (): number => readdirSync('/proc/self/fd').filter(isOwn).length;
+  const writeMany = async (): Promise<void> => {
+    for (let id = 2; id < 20; id++) replayCheck.pending.set(id, [1, 1, 1]);
+    replayCheck.pendingCount += 18;
+    await deposit(1);
+    assert.equal(openCount(), replayCheckLimits.openCountMax);
+  };
+  await deposit(1);
+  await writeMany();
+  await cluster.run(20);
+  assert.equal(openCount(), 0);
+  await writeMany();
+  await cluster.close('a');
+  assert.equal(openCount(), 0);
+});
+
 test('the files are read across their borders, and removed through an index', async (t) => {
   const directory = temporaryDirectory(t);
   const indexes = [1, 16_383, 16_384, 16_390, 2 ** 40];
-  new OutcomeFiles(directory, 3).write(indexes.flatMap((index, at) => [index, -at, at + 1]));
+  const written = new OutcomeFiles(directory, 3);
+  written.write(indexes.flatMap((index, at) => [index, -at, at + 1]));
+  written.close();
   const files = OutcomeFiles.find(directory).get(3) ?? assert.fail();
   assert.deepEqual(
     indexes.map((index, at) => files.earlierHashOf(index, 2 ** 32 - at)),

@@ -36,6 +36,7 @@ export class OutcomeFiles {
   readonly #partitionId: PartitionId;
   readonly #numbers = new Set<number>();
   #loaded: { readonly number: number; readonly bytes: Buffer | undefined } | undefined;
+  #open: { readonly number: number; readonly file: number } | undefined;
 
   constructor(evidenceDirectory: string, partitionId: PartitionId) {
     this.#directory = join(evidenceDirectory, folderName);
@@ -75,12 +76,15 @@ export class OutcomeFiles {
       : undefined;
   }
 
+  /** Leaves a file open, because opening it costs several times as much as the write. */
   write(records: OutcomeRecords): void {
     for (let from = 0, end = 0; from < records.length; from = end) {
       const firstIndex = records[from] as LogIndex;
       const number = Math.floor(firstIndex / fileCount);
       while ((records[end] ?? Infinity) < (number + 1) * fileCount) end += 3;
-      const bytes = Buffer.alloc(((records[end - 3] as LogIndex) - firstIndex + 1) * recordBytes);
+      const count = (records[end - 3] as LogIndex) - firstIndex + 1;
+      // Unlike `alloc`, this takes small buffers from a pool.
+      const bytes = Buffer.allocUnsafe(count * recordBytes).fill(0);
       const view = new DataView(bytes.buffer, bytes.byteOffset);
       for (let at = from; at < end; at += 3) {
         const offset = ((records[at] as LogIndex) - firstIndex) * recordBytes;
@@ -100,16 +104,22 @@ export class OutcomeFiles {
     }
   }
 
-  /** No file stays open, because thousands of partitions would use up the descriptors. */
+  /** Closes the file that `write` has left open. */
+  close(): void {
+    const open = this.#open;
+    this.#open = undefined;
+    if (open !== undefined) ignoringErrors(() => closeSync(open.file));
+  }
+
   #writeAt(number: number, bytes: Buffer, position: number): void {
-    if (this.#numbers.size === 0) mkdirSync(this.#directory, { recursive: true, mode: 0o700 });
-    const file = openSync(this.#pathOf(number), constants.O_WRONLY | constants.O_CREAT, 0o600);
-    this.#numbers.add(number);
-    try {
-      writeSync(file, bytes, 0, bytes.length, position);
-    } finally {
-      closeSync(file);
+    if (this.#open?.number !== number) {
+      this.close();
+      if (this.#numbers.size === 0) mkdirSync(this.#directory, { recursive: true, mode: 0o700 });
+      const file = openSync(this.#pathOf(number), constants.O_WRONLY | constants.O_CREAT, 0o600);
+      this.#open = { number, file };
+      this.#numbers.add(number);
     }
+    writeSync(this.#open.file, bytes, 0, bytes.length, position);
   }
 
   #pathOf(number: number): string {

@@ -26,6 +26,8 @@ export const replayCheckLimits = {
   diskMsMax: 50,
   /** The outcomes that may wait, for all partitions together. Further ones are not noted. */
   pendingCountMax: 262_144,
+  /** The files that stay open until the next tick. Thousands would use up the descriptors. */
+  openCountMax: 8,
 };
 
 /** The ticks between two searches for files that are no longer needed. */
@@ -114,9 +116,9 @@ export function keepOutcomes(
 }
 
 /** Writes what waits, the oldest first. @param isClosing the time that it takes does not matter */
-export function writeOutcomes(replicas: Replicas, isClosing = false): void {
-  const { replayCheck, settings, writer } = replicas;
-  const { pending, files, isIdle } = replayCheck;
+function writeOutcomes(replicas: Replicas, isClosing = false): void {
+  const { replayCheck, settings, writer, node } = replicas;
+  const { pending, files, open, isIdle } = replayCheck;
   if (pending.size === 0 || settings.evidenceDirectory === undefined) return;
   const { timeShare, idleTimeShare, savedMsMax, diskMsMax } = replayCheckLimits;
   let timeMs = nowMs(replicas);
@@ -126,6 +128,8 @@ export function writeOutcomes(replicas: Replicas, isClosing = false): void {
     const own = files.get(id) ?? new OutcomeFiles(settings.evidenceDirectory, id);
     files.set(id, own);
     own.write(records);
+    if (node.state === 'running' && open.size < replayCheckLimits.openCountMax) open.add(own);
+    else if (!open.has(own)) own.close();
     pending.delete(id);
     replayCheck.pendingCount -= records.length / 3;
     const beganMs = timeMs;
@@ -137,9 +141,17 @@ export function writeOutcomes(replicas: Replicas, isClosing = false): void {
   }
 }
 
+/** As `writeOutcomes`, and leaves no file open. */
+export function flushOutcomes(replicas: Replicas, isClosing = false): void {
+  const { open } = replicas.replayCheck;
+  writeOutcomes(replicas, isClosing);
+  for (const files of open) files.close();
+  open.clear();
+}
+
 export function tickReplayCheck(replicas: Replicas): void {
   const { replayCheck, partitions, node } = replicas;
-  writeOutcomes(replicas);
+  flushOutcomes(replicas);
   replayCheck.isIdle = true;
   if (node.tickCount % sweepTicks !== 0) return;
   for (const [id, files] of replayCheck.files) {

@@ -9,6 +9,8 @@ export interface ReplayCheck {
   /** The outcomes that the files lack, in the order in which their partitions began to wait. */
   readonly pending: Map<PartitionId, OutcomeRecords>;
   pendingCount: number;
+  /** Those that have a file open. */
+  readonly open: Set<OutcomeFiles>;
   /** The files have used up their share of the time until then, on the monotonic clock. */
   notBeforeMs: number;
   /** No command was applied since the last tick. */
@@ -20,6 +22,7 @@ export function newReplayCheck(): ReplayCheck {
     files: new Map(),
     pending: new Map(),
     pendingCount: 0,
+    open: new Set(),
     notBeforeMs: -Infinity,
     isIdle: true,
   };
