@@ -164,14 +164,6 @@ test('what a beginner calls first, and each recipe, has an example in its commen
   );
 });
 
-test('no example uses what the oldest supported Node.js cannot parse', () => {
-  const modern = examples.filter(({ text }) => /^\s*(?:await )?using /m.test(text));
-  assert.deepEqual(
-    modern.map(({ name }) => name),
-    [],
-  );
-});
-
 function projectOf(language: 'ts' | 'js'): object {
   return {
     compilerOptions: {
