@@ -295,7 +295,10 @@ test(
      all[0].openNode({}).catch((error) => console.log(error.stack));`,
     );
     assert.match(printed, new RegExp(`^${names.length}\\n`));
-    assert.match(printed, /at withDefaults \(.*kommander\/dist\/open\/defaults\.js:\d+:\d+\)/);
+    assert.match(
+      printed,
+      /at withDefaults \(.*kommander\/dist\/open\/joined(?:-\d)?\.js:\d+:\d+\)/,
+    );
 
     // Nothing but the types of Node.js, which TypeScript programs for Node.js have.
     await symlink(

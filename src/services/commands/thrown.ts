@@ -45,3 +45,11 @@ export function errorClassOf(value: unknown): string | undefined {
   }
   return undefined;
 }
+
+/** Whether stack or memory ran out. That is not deterministic, so it must stop the replica. */
+export function isExhaustion(error: unknown): boolean {
+  return (
+    errorClassOf(error) === 'RangeError' &&
+    /^(?:Maximum call stack|Array buffer allocation)/.test(reasonOf(error))
+  );
+}

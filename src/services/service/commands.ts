@@ -6,7 +6,7 @@ import { isObject } from '../../base/plain-object.ts';
 import { onRejection } from '../../base/thenables.ts';
 import type { Codec, CommittedEntry, ProposalInput } from '../../ports/state-machine.ts';
 import { type Bug, codeOf, type Failure, failureOf } from '../commands/outcome.ts';
-import { errorClassOf, isError, propertyOf, reasonOf } from '../commands/thrown.ts';
+import { errorClassOf, isError, isExhaustion, propertyOf, reasonOf } from '../commands/thrown.ts';
 import { validationErrorIn } from '../commands/verdict.ts';
 import { copyOf } from '../data/copy.ts';
 import { NotDataError } from '../data/rows.ts';
@@ -156,14 +156,6 @@ export function failureAt(step: Bug, error: unknown, circumstances: FailureConte
       ? 'the command is incomplete, and only its other changes stay'
       : problems[step];
   return failureOf(problem, error, step, isUndone);
-}
-
-/** Whether stack or memory ran out. That is not deterministic, so it must stop the replica. */
-export function isExhaustion(error: unknown): boolean {
-  return (
-    errorClassOf(error) === 'RangeError' &&
-    /^(?:Maximum call stack|Array buffer allocation)/.test(reasonOf(error))
-  );
 }
 
 /** The error if a logger can read its name, message and stack; else a copy of its message. */
