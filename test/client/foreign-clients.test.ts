@@ -45,7 +45,9 @@ interface OpenNode {
 /** A node that leads its partitions. */
 async function open(t: TestContext, mode: Mode): Promise<OpenNode> {
   const isEncrypted = mode !== 'insecure';
-  const filesOf = isEncrypted ? await testCertificates(t, ['a'], ['127.0.0.1', '::1']) : undefined;
+  const filesOf = isEncrypted
+    ? await testCertificates(t, ['a'], ['127.0.0.1', '::1', 'localhost'])
+    : undefined;
   const node = await openNode({
     nodeId: 'a',
     listen: mode === 'mtls' && hasIpv6 ? '[::1]:0' : '127.0.0.1:0',
@@ -120,7 +122,10 @@ for (const mode of modes) {
       file === undefined ? null : readFileSync(file);
     const shown =
       files && credentials.createSsl(read(files.ca), read(files.key), read(files.certificate));
-    using client = plainClient(endpoint, 'kommander.v1.Node', 'kommander/v1/client.proto', shown);
+    // grpc-js would send an IPv6 address as the server's name, which Node.js refuses.
+    const named = endpoint.startsWith('[') ? { 'grpc.ssl_target_name_override': 'localhost' } : {};
+    const proto = 'kommander/v1/client.proto';
+    using client = plainClient(endpoint, 'kommander.v1.Node', proto, shown, named);
     const { members } = await client.call('Members');
     assert.equal((members as { node_id: string }[])[0]?.node_id, 'a');
   });

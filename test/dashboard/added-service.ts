@@ -7,6 +7,6 @@ export const notes = defineMachine({
   initial: () => new Map<string, string>(),
   keyed: true,
   commands: {
-    write: command({ key: (id: string) => id }, (state, id) => state.set(id, 'written').size),
+    write: command({ key: (id: string) => id }, (state, id) => state.set(id, 'written').get(id)),
   },
 });

@@ -32,7 +32,7 @@ suite('a new node of a cluster with services', {
     await press(site.dialog, 'b');
     await site.confirm('Add the node');
     await shows(site.dialog, 'Node b is a voter.');
-    assert.equal(await site.nodes.node('b').service(notes).write('a'), 1);
+    assert.equal(await site.nodes.node('b').service(notes).write('a'), 'written');
   });
 
   test('has its steps in their order if a change is resumed', async () => {

@@ -28,6 +28,7 @@ export function plainClient(
   service: string,
   file: string,
   credentials: grpc.ChannelCredentials = grpc.credentials.createInsecure(),
+  options: grpc.ClientOptions = {},
 ): PlainClient {
   const definitions = loadSync(file, {
     ...{ includeDirs: [path.join(root, 'proto')], keepCase: true },
@@ -35,7 +36,7 @@ export function plainClient(
   });
   const methods = definitions[service] as grpc.ServiceDefinition;
   const Client = grpc.makeClientConstructor(methods, service);
-  const client = new Client(endpoint, credentials);
+  const client = new Client(endpoint, credentials, options);
   const definitionOf = (method: string): grpc.MethodDefinition<PlainMessage, PlainMessage> => {
     const definition = methods[method];
     if (definition === undefined) throw new Error(`${service} has no method ${method}`);
