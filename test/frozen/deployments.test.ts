@@ -153,36 +153,40 @@ test('a service that is compiled file by file runs beside a copy of its folder',
   assert.equal(await start(compiled(), adding(1)), 2);
 });
 
-for (const [kind, options] of [
-  ['deployed', deployedNode],
-  ['development', {}],
-] as const)
-  test(`on a ${kind} node, a new field needs a build after the first`, async (t) => {
-    const start = starter(t, options);
-    const project = new Project(t, counter);
-    const unfrozen = project.copy();
-    unfrozen.edit(
-      'shop.ts',
-      importOf('versions', 'shop.versions/index.js'),
-      'const versions = {};',
-    );
-    assert.equal(await start(unfrozen, adding(1)), 1);
-    const grow = (each: Project): void =>
-      each.edit('shop.ts', 'total: 0,', 'total: 0, refunds: 0,');
-    const hasty = project.copy();
-    grow(hasty);
-    await hasty.freeze();
-    await assert.rejects(start(hasty, adding(1)), /initial has gained refunds/);
-    await project.freeze();
-    assert.equal(await start(project, adding(1)), 2);
-    grow(project);
-    await assert.rejects(start(project, adding(1)), /initial has gained refunds|are not frozen/);
-    await project.freeze();
-    await start(project, async (node, shop) => {
-      await adding(2)(node, shop);
-      assert.deepEqual(await call(node, shop, 'state'), { total: 3, limits: {}, refunds: 0 });
-    });
+test('a development node fills in a new field of the first build', async (t) => {
+  const start = starter(t, {});
+  const project = new Project(t, counter);
+  const unfrozen = project.copy();
+  unfrozen.edit('shop.ts', importOf('versions', 'shop.versions/index.js'), 'const versions = {};');
+  assert.equal(await start(unfrozen, adding(1)), 1);
+  project.edit('shop.ts', 'total: 0,', 'total: 0, refunds: 0,');
+  await project.freeze();
+  await start(project, async (node, shop) => {
+    assert.deepEqual(await call(node, shop, 'state'), { total: 1, limits: {}, refunds: 0 });
   });
+});
+
+test('on a deployed node, a new field needs a build after the first', async (t) => {
+  const start = starter(t, deployedNode);
+  const project = new Project(t, counter);
+  const unfrozen = project.copy();
+  unfrozen.edit('shop.ts', importOf('versions', 'shop.versions/index.js'), 'const versions = {};');
+  assert.equal(await start(unfrozen, adding(1)), 1);
+  const grow = (each: Project): void => each.edit('shop.ts', 'total: 0,', 'total: 0, refunds: 0,');
+  const hasty = project.copy();
+  grow(hasty);
+  await hasty.freeze();
+  await assert.rejects(start(hasty, adding(1)), /initial has gained refunds/);
+  await project.freeze();
+  assert.equal(await start(project, adding(1)), 2);
+  grow(project);
+  await assert.rejects(start(project, adding(1)), /initial has gained refunds|are not frozen/);
+  await project.freeze();
+  await start(project, async (node, shop) => {
+    await adding(2)(node, shop);
+    assert.deepEqual(await call(node, shop, 'state'), { total: 3, limits: {}, refunds: 0 });
+  });
+});
 
 test('a first build that was refused for its field may follow a later build', async (t) => {
   const start = starter(t, deployedNode);
