@@ -30,6 +30,6 @@ export const messageTextExceptions: Readonly<Record<string, string>> = {
   'src/server/input/written-object.ts': 'shortens a message of the JSON parser',
   'src/sqlite/operators/select.ts': 'reads a message of SQLite',
   'src/sqlite/store.ts': 'reads a message of SQLite',
-  'src/services/service/commands.ts': 'reads messages of V8',
+  'src/services/commands/thrown.ts': 'reads messages of V8',
   'src/wal/rocksdb/': 'reads messages of RocksDB',
 };
