@@ -11,6 +11,7 @@ import { serveProcess } from '../test/support/node-process.ts';
 import { root } from '../test/support/pages.ts';
 import { freePorts } from '../test/support/ports.ts';
 import { allReady } from '../test/support/ready.ts';
+import { quiet } from './installed-command.ts';
 
 const packages = ['@keyv/test-suite@2.1.2', 'keyv@6.3.0', 'vite@8.4.6', 'vitest@5.1.2'];
 
@@ -73,14 +74,8 @@ try {
 function install(): void {
   mkdirSync(project, { recursive: true });
   writeFileSync(path.join(project, 'package.json'), '{ "private": true, "type": "module" }');
-  const quiet = [
-    '--ignore-scripts',
-    '--legacy-peer-deps',
-    '--no-audit',
-    '--no-fund',
-    '--loglevel=error',
-  ];
+  const flags = ['--ignore-scripts', '--legacy-peer-deps', ...quiet];
   const options = { cwd: project, stdio: 'inherit' } as const;
-  if (spawnSync('npm', ['install', ...quiet, ...packages], options).status !== 0)
+  if (spawnSync('npm', ['install', ...flags, ...packages], options).status !== 0)
     throw new Error(`npm could not install ${packages.join(', ')}`);
 }

@@ -2,7 +2,6 @@
 // others run nightly.
 
 import process from 'node:process';
-import { installedCommand } from './installed-command.ts';
 import { hasSlowTests, isSlowFile, slowMark, testFiles, testProcesses } from './test-processes.mjs';
 import { prepareRunner } from './test-runner.mjs';
 
@@ -128,7 +127,7 @@ function onOldestNode(name: string): Part {
     name,
     command() {
       const files = testFiles().filter((file) => runtimeFiles.some((each) => each.test(file)));
-      const node = installedCommand('node', oldestNode);
+      const node = 'node_modules/node-oldest/bin/node';
       return [node, ...prepareRunner(), ...testProcesses(files, name)];
     },
   };
