@@ -10,9 +10,11 @@ import {
   type Hashes,
   type HashRange,
   type KeyRouting,
+  spaceCountMax,
   spaceOfHash,
 } from './hash-ranges.ts';
 import { hasSharedHost, type Site } from './hosts.ts';
+import type { NamedLog } from './named-logs.ts';
 
 /** Where the replicas of one partition should be. */
 export interface Placement {
@@ -51,6 +53,8 @@ export interface MapEntry {
   readonly rangeVersion: number;
   readonly origin: Origin;
   readonly placement: Placement;
+  /** Present if it is a named log. Invariant: such a partition has no range. */
+  readonly log?: NamedLog;
 }
 
 /** A split or merge that has begun. */
@@ -80,6 +84,8 @@ export interface PartitionMap {
   readonly entries: ReadonlyMap<PartitionId, MapEntry>;
   /** The ranges of the entries, ascending. Invariant: every hash is in exactly one range. */
   readonly ranges: readonly HashRange[];
+  /** The named logs among the entries, by name. */
+  readonly logIds: ReadonlyMap<string, PartitionId>;
   /** Invariant: no partition takes part in two changes. */
   readonly changes: readonly RangeChange[];
   /** The last partitions that were merged into others. */
@@ -95,6 +101,8 @@ export interface PartitionMap {
   readonly machines: readonly (string | undefined)[];
   /** Absent until a service with builds has run. */
   readonly builds?: Builds | undefined;
+  /** Absent until the first named log is created. It outlasts the removal of all of them. */
+  readonly hasHadLogs?: true;
 }
 
 export const mapLimits = {
@@ -102,6 +110,9 @@ export const mapLimits = {
   mergedIdsMax: 1_024,
   labelsMax: 16,
 } as const;
+
+/** The hash space of the named logs. It has no keys, and no state machine can get its number. */
+export const logSpace: number = spaceCountMax;
 
 export const defaultPlacement: Placement = { replicationFactor: undefined, labels: [] };
 const fromGenesis: Origin = { kind: 'genesis' };
@@ -131,14 +142,18 @@ export function firstMap(
   };
 }
 
-/** Indexes the entries by id and by hash. If two have the same id, the later one counts. */
-export function indexEntries(all: readonly MapEntry[]): Pick<PartitionMap, 'entries' | 'ranges'> {
+/** Indexes the entries by id, hash and name. If two have the same id, the later one counts. */
+export function indexEntries(
+  all: readonly MapEntry[],
+): Pick<PartitionMap, 'entries' | 'ranges' | 'logIds'> {
   const sorted = all.toSorted((a, b) => a.partitionId - b.partitionId);
   const entries = new Map(sorted.map((entry) => [entry.partitionId, entry]));
   const ranges = [...entries.values()]
     .flatMap(({ partitionId, range }) => (range === undefined ? [] : { partitionId, ...range }))
     .sort((a, b) => a.fromHash - b.fromHash);
-  return { entries, ranges };
+  const logIds = new Map<string, PartitionId>();
+  for (const { partitionId, log } of entries.values()) if (log) logIds.set(log.name, partitionId);
+  return { entries, ranges, logIds };
 }
 
 /** Ids of all partitions, ascending, beginning with the system partition. */
@@ -190,10 +205,13 @@ export function hasUnnamedKeys({ machines, ranges }: PartitionMap): boolean {
 }
 
 /**
- * The hash space of a partition; undefined if it was created without keys, or is not in the map.
+ * The hash space of a partition; undefined if it was created with neither keys nor a name, or is not
+ * in the map.
  */
 export function spaceOf(map: PartitionMap, partitionId: PartitionId): number | undefined {
-  const range = map.entries.get(partitionId)?.range ?? changeOf(map, partitionId)?.range;
+  const entry = map.entries.get(partitionId);
+  if (entry?.log !== undefined) return logSpace;
+  const range = entry?.range ?? changeOf(map, partitionId)?.range;
   return range && spaceOfHash(range.fromHash);
 }
 
@@ -204,6 +222,12 @@ export function machineField(
 ): { readonly machine?: string } {
   const machine = map.machines[spaceOf(map, partitionId) ?? -1];
   return machine === undefined ? {} : { machine };
+}
+
+/** The name and limits of a named log, as fields of a public value: absent for other partitions. */
+export function logFields(map: PartitionMap, partitionId: PartitionId): Partial<NamedLog> {
+  const log = map.entries.get(partitionId)?.log;
+  return log === undefined ? {} : { name: log.name, keep: { ...log.keep } };
 }
 
 export function partitionsOfSpace(map: PartitionMap, space: number): PartitionId[] {

@@ -6,10 +6,10 @@
 // sessions, feeds), `control` (members and partitions), `replicas` (the Raft groups on this node)
 // and `peers` (other nodes). In names, "here" is this node's replica, and "there" is the leader's.
 
-import { withoutEffect } from '../base/errors.ts';
+import { invalidArgument, withoutEffect } from '../base/errors.ts';
 import { asError } from '../base/thrown.ts';
 import { hashEnd, hashOfKey, partitionOfHash } from '../cluster/hash-ranges.ts';
-import { isMerged, partitionIdsOf } from '../cluster/partition-map.ts';
+import { isMerged, logSpace, partitionIdsOf } from '../cluster/partition-map.ts';
 import type { NodeId } from '../ports/transport.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import { forgetLeader } from '../raft/raft.ts';
@@ -66,6 +66,7 @@ import {
   checkedKey,
   checkedRead,
   checkedWrite,
+  checkHoldable,
   checkpointProposal,
   checkRoom,
   checkServing,
@@ -193,10 +194,9 @@ export function nodeOf(layers: Layers): KommanderNode {
     entries: (partitionId, options) => feedOf(layers.api, partitionId, options),
     retain: (partitionId, fromIndex, owner) => {
       checkOpen(layers.replicas);
-      return holdLog(layers.replicas, partitionOf(layers.replicas, partitionId), {
-        fromIndex,
-        owner,
-      });
+      const partition = partitionOf(layers.replicas, partitionId);
+      checkHoldable(layers.replicas, partition);
+      return holdLog(layers.replicas, partition, { fromIndex, owner });
     },
     isLeader: (partitionId) =>
       isLeading(layers.replicas, partitionOf(layers.replicas, partitionId)),
@@ -422,5 +422,10 @@ function namedPartition(
  */
 function hashInSpaceOf(layers: Layers, partitionId: PartitionId, key: string | Uint8Array): number {
   const space = spaceHere(layers.replicas, partitionId) ?? 0;
+  if (space === logSpace)
+    throw invalidArgument(
+      'key',
+      `partition ${partitionId} is a named log, and has no keys; leave the option key out`,
+    );
   return space * hashEnd + hashOfKey(checkedKey(key), layers.cluster.map.keyRouting);
 }

@@ -1,7 +1,7 @@
 // The status of a node as plain values, for operators and programs.
 
 import { hashOfKey } from '../cluster/hash-ranges.ts';
-import { machineField, partitionIdsOf } from '../cluster/partition-map.ts';
+import { logFields, machineField, partitionIdsOf } from '../cluster/partition-map.ts';
 import type { NodeId } from '../ports/transport.ts';
 import { emptyConfState } from '../raft/types.ts';
 import { backupStatus } from './api/index.ts';
@@ -16,12 +16,13 @@ import {
   isLagging,
   leaderNode,
   logKeeper,
+  markedBytes,
   oldestKeyAgeMs,
   partitionOf,
   stateBytesOf,
 } from './replica/index.ts';
 import type { NodeStatus, PartitionStatus, StatusOptions } from './shared/index.ts';
-import { badArgument, clusterIdOf } from './shared/index.ts';
+import { badArgument, clusterIdOf, originalIndex } from './shared/index.ts';
 
 /** @throws INVALID_ARGUMENT */
 export function statusOf(layers: Layers, page?: StatusOptions): NodeStatus {
@@ -90,6 +91,7 @@ function partitionStatus(layers: Layers, partition: Partition): PartitionStatus 
   return {
     partitionId: partition.id,
     ...machineField(layers.cluster.map, partition.id),
+    ...logFields(layers.cluster.map, partition.id),
     ...versionField(partition),
     hasReplica: hasReplica(partition),
     role: raft.role,
@@ -102,6 +104,8 @@ function partitionStatus(layers: Layers, partition: Partition): PartitionStatus 
     confState: knowsMembers(layers, partition) ? raft.confState : emptyConfState,
     log: {
       entries: raft.log.lastIndex - raft.log.compactedIndex,
+      firstIndex: originalIndex(partition.gaps, raft.log.compactedIndex) + 1,
+      ...(partition.namedLog && { bytes: markedBytes(partition.namedLog.marks) }),
       checkpointIndex: partition.checkpoints.index,
       entriesSinceCheckpoint: partition.checkpoints.entries,
       bytesSinceCheckpoint: partition.checkpoints.bytes,

@@ -215,6 +215,8 @@ export interface Wal {
   blockedMs?(): number;
   /** For the stores of the library alone: compacting fewer bytes than these may free no space. */
   readonly _freedUnitBytes?: number;
+  /** For the stores of the library alone: the cluster has named logs. */
+  _allowLastingLogs?(): void;
   /** Completes pending writes first. Idempotent. */
   close(): Promise<void>;
 }

@@ -131,6 +131,7 @@ export function fakeService(partitionCount = 2): FakeService {
       },
       log: {
         entries: index,
+        firstIndex: 1,
         checkpointIndex: 0,
         entriesSinceCheckpoint: index,
         bytesSinceCheckpoint: 64 * index,
@@ -248,6 +249,8 @@ export function fakeService(partitionCount = 2): FakeService {
       changes: [],
     }),
     createPartition: needsRealNode,
+    partitionNamed: () => undefined,
+    setRetention: needsRealNode,
     removeMachine: () => Promise.reject(new Error('the server has no named machines')),
     removePartition: needsRealNode,
     splitPartition: needsRealNode,

@@ -39,7 +39,7 @@ export async function getPartitions(served: Served, context: RouteContext): Prom
   const listed = state === 'refused' ? [] : partitions;
   const page = listed.filter(({ partitionId }) => partitionId >= fromPartition).slice(0, limit);
   const keyPartitions =
-    state === 'running' ? page.filter(({ machine }) => machine === undefined) : [];
+    state === 'running' ? page.filter(({ machine, name }) => (machine ?? name) === undefined) : [];
   const ids = keyPartitions.map(({ partitionId }) => partitionId);
   const [{ members }, sizes] = await Promise.all([
     surveyMembers(node, status, context.signal),

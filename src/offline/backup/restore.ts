@@ -72,8 +72,8 @@ export interface RestoreResult {
   /** The builds of frozen services that the image must carry; absent if there are none. */
   readonly builds?: readonly NeededBuilds[];
   /**
-   * For each log without a state machine that lacks its first entries: the index that the
-   * program's saved state must have reached. Absent if there are none.
+   * For each log without a state machine or a name that lacks its first entries: the index that
+   * the program's saved state must have reached. Absent if there are none.
    */
   readonly neededIndexes?: readonly {
     readonly partitionId: PartitionId;
@@ -119,7 +119,8 @@ export async function restoreObserved(
       attempt,
       isReadOnly,
     });
-    const ids = [...source.map.entries.keys()];
+    const isNamedLog = (id: PartitionId): boolean => source.map.entries.get(id)?.log !== undefined;
+    const ids = [...source.map.entries.keys()].filter((id) => !isNamedLog(id));
     const unnamed = ids.filter((id) => machineField(source.map, id).machine === undefined);
     const partitions = unnamed.length || ids.length;
     const machines = source.map.machines.filter((name) => name !== undefined);
@@ -130,7 +131,7 @@ export async function restoreObserved(
       .slice(1)
       .flatMap(({ partitionId, state, gaps, baseIndex }) => {
         const index = state === undefined ? originalIndex(gaps, baseIndex) : 0;
-        return index > 0 ? { partitionId, index } : [];
+        return index > 0 && !isNamedLog(partitionId) ? { partitionId, index } : [];
       });
     return {
       clusterId,

@@ -123,7 +123,9 @@ function addPartition(draft: LayoutDraft, chosen: Chosen): MapEntry {
   const { entries } = draft.choice.history.newestMap;
   const { placement = defaultPlacement } =
     entries.get(partitionId) ?? entries.get(stage?.replica.partitionId ?? 0) ?? {};
-  return { partitionId, range, rangeVersion, origin: { kind: 'genesis' }, placement };
+  const log = entries.get(partitionId)?.log;
+  const origin = { kind: 'genesis' } as const;
+  return { partitionId, range, rangeVersion, origin, placement, ...(log && { log }) };
 }
 
 function partsOf(prefix: Prefix | undefined): Prefix[] {

@@ -108,6 +108,7 @@ export function nodeProxy(parts: ProxyParts): KommanderNode {
     setBalance: proxied('setBalance'),
     setMembers: proxied('setMembers'),
     setPlacement: proxied('setPlacement'),
+    setRetention: proxied('setRetention'),
     tickets: proxied('tickets'),
     transferLeadership: proxied('transferLeadership'),
     upgradeStatus: proxied('upgradeStatus'),
@@ -137,7 +138,7 @@ export function nodeProxy(parts: ProxyParts): KommanderNode {
       splitPartition: proxied('splitPartition'),
       mergePartitions: proxied('mergePartitions'),
     }),
-    entries: (id, options) => feedFrom(thread, id, options),
+    entries: (id, options) => feedFrom(thread, id, options, endTimestamp(thread, options)),
     backup: (options) =>
       streamOf<Uint8Array>(thread, options?.signal, (sink, signal) =>
         thread.call('backup', [sink, { signal }]),
@@ -154,6 +155,10 @@ export function nodeProxy(parts: ProxyParts): KommanderNode {
       // does not count as routed by a later map.
       view.map();
       return view.get('partitionMap');
+    },
+    partitionNamed(name) {
+      if (typeof name !== 'string') throw badArgument('name', name);
+      return view.map().logIds.get(name);
     },
     status: (page) => view.status(page),
     metrics() {
@@ -298,12 +303,26 @@ function routeAt(parts: ProxyParts, hash: number): Route {
   };
 }
 
+/** A feed reaches the node's thread only when its first entry is asked for. */
+function endTimestamp(thread: Thread, options: FeedOptions | undefined): Timestamp | undefined {
+  if (options?.from !== 'end') return undefined;
+  try {
+    return thread.callSync('ask', 'timestamp', []) as Timestamp;
+  } catch (error) {
+    // The feed fails for the same reason.
+    if (!isKommanderError(error)) throw error;
+    return undefined;
+  }
+}
+
 async function* feedFrom(
   thread: Thread,
   id: PartitionId,
   given: FeedOptions | undefined,
+  _calledAt: Timestamp | undefined,
 ): AsyncGenerator<FeedEntry, void> {
-  const { onMove, ...options } = checkedOptions(given);
+  const { onMove, ...rest } = checkedOptions(given);
+  const options = _calledAt === undefined ? rest : { ...rest, _calledAt };
   if (onMove !== undefined && typeof onMove !== 'function') throw badArgument('onMove', onMove);
   const items = streamOf<FeedEntry | KeyMove>(thread, options.signal, (sink, signal) =>
     thread.call('entries', [sink, id, { ...options, signal, wantsMoves: onMove !== undefined }]),

@@ -52,7 +52,7 @@ import {
   joinedSteps,
   type PartitionSteps,
 } from '../members/partition-steps.ts';
-import { isCallable, type Operation, systemPartition } from '../operation.ts';
+import { backgroundOperation, isCallable, type Operation, systemPartition } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 import { policyOf } from './policy.ts';
 import { collectReports, placedNodes } from './reports.ts';
@@ -202,6 +202,19 @@ export async function addLatecomers(
   );
   if (roles.size > 0)
     await changePartitions(operation, { partitions, roles, replicaIds: control.peers.replicaIds });
+}
+
+/** For a partition that was just created. It exists, so its caller must get the id in any case. */
+export async function tryAddLatecomers(
+  control: Control,
+  partitionId: PartitionId,
+  signal: AbortSignal | undefined,
+): Promise<void> {
+  try {
+    await addLatecomers(backgroundOperation(control, signal), [partitionId]);
+  } catch (error) {
+    control.observe({ level: 'warn', name: 'replicas-not-added', fields: { partitionId, error } });
+  }
 }
 
 interface PlacedGoal extends Goal {

@@ -8,7 +8,7 @@ import {
   membersRefused,
   type PartitionMembers,
 } from '../../../cluster/member-plan.ts';
-import { machineField } from '../../../cluster/partition-map.ts';
+import { logSpace, machineField, spaceOf } from '../../../cluster/partition-map.ts';
 import { hasLabels } from '../../../cluster/placement.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -56,10 +56,13 @@ export class CodeCheck {
 
   /** As `checkAll`, without the versions, for which all members are asked. */
   async checkMachines(gains: readonly Gain[]): Promise<void> {
-    const needs = gains.filter(({ partitionId }) => partitionId !== 0);
+    const { cluster } = this.#operation.control;
+    const needs = gains.filter(
+      ({ partitionId }) => partitionId !== 0 && spaceOf(cluster.map, partitionId) !== logSpace,
+    );
     const nodeIds = [...new Set(needs.flatMap((each) => each.nodeIds))];
     const answers = await Promise.all(nodeIds.map((nodeId) => this.#ask(nodeId)));
-    const { map } = this.#operation.control.cluster;
+    const { map } = cluster;
     for (const [at, nodeId] of nodeIds.entries()) {
       const given = answers[at];
       if (given === undefined) continue;

@@ -52,6 +52,8 @@ import {
   noteCheckpoint,
   wantCheckpoint,
 } from '../snapshots/checkpoints.ts';
+import { noteEarlierMembers } from '../snapshots/earlier-members.ts';
+import { countEntries, noteLogReplaced } from '../snapshots/log-limits.ts';
 import { emptyMachine } from '../snapshots/range-machine.ts';
 import { ignoresCheckpoint } from '../snapshots/restore-listener.ts';
 import { restoreState } from '../snapshots/restoring.ts';
@@ -203,6 +205,7 @@ function applyEntries(
   partition: Partition,
   committedEntries: readonly Entry[],
 ): Promise<void> | undefined {
+  if (partition.namedLog !== undefined) countEntries(replicas, partition, committedEntries);
   const hasSessionEntries = committedEntries.some(isSystemType);
   const entries = hasSessionEntries
     ? committedEntries
@@ -235,7 +238,9 @@ function skipAlreadyApplied(
 function applyMembership(replicas: Replicas, partition: Partition, entry: Entry): void {
   const change = decodeConfChange(payloadOf(entry));
   const hadReplica = hasReplica(partition);
+  const former = partition.raft.confState;
   const confState = applyConfChange(partition.raft, change, entry.index);
+  noteEarlierMembers(partition, entry.index, former);
   finish(replicas, partition, [entry], undefined);
   if (hadReplica && !hasReplica(partition)) failCallersOfRemoved(replicas, partition);
   noteVotersChanged(replicas);
@@ -338,6 +343,7 @@ export async function restoreApplied(
   if (applyState.lastApplied > 0) forgetOutcomes(replicas, partition);
   // A running query notices the restore by this new object.
   noteRange(keyRange, { ...(descriptorOf(data)?.range ?? firstRangeState) }, index);
+  noteLogReplaced(partition, index);
   await restoreState(replicas, partition, snapshot);
   enterStage(applyState, stage);
   endSnapshotHold(replicas, partition, storedName(data));

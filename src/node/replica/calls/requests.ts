@@ -4,6 +4,7 @@
 // partition's key range by which it was routed (`rangeVersion`). If a split or merge has changed
 // the range since, the call fails with PARTITION_MOVED.
 
+import type { ErrorDetailsOf } from '../../../base/error-details.ts';
 import { KommanderError, withoutEffect } from '../../../base/errors.ts';
 import { asError } from '../../../base/thrown.ts';
 import { isEverywhere } from '../../../cluster/partition-map.ts';
@@ -62,6 +63,20 @@ export function checkServing(replicas: Replicas, partition: Partition): void {
   if (hasReplica(partition) || awaitedParent(replicas, partition) !== undefined) return;
   if (!isGettingReplicas(replicas.peers) || !isEverywhere(replicas.cluster.map, partition.id))
     throw noReplica(replicas, partition);
+}
+
+/**
+ * A new replica does not know where its log will begin, so it could not promise to keep an entry.
+ * The target of a split does know.
+ * @throws NO_REPLICA
+ */
+export function checkHoldable(replicas: Replicas, partition: Partition): void {
+  if (hasReplica(partition) || awaitedParent(replicas, partition) !== undefined) return;
+  const { message, details } = noReplica(replicas, partition);
+  throw new KommanderError(
+    `no entries can be kept here, because ${message}. On a node that has just joined, await waitForReady() first`,
+    { code: 'NO_REPLICA', details: details as ErrorDetailsOf<'NO_REPLICA'> },
+  );
 }
 
 /** @param probe measures the call, and ends when the promise settles @throws as `checkServing` */

@@ -16,7 +16,7 @@ import type { Timer } from '../../../ports/clock.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { shrink } from '../../../raft/raft.ts';
 import type { SnapshotDescriptor } from '../../shared/index.ts';
-import { isBorrowed } from '../../shared/index.ts';
+import { isBorrowed, originalIndex } from '../../shared/index.ts';
 import { deliverBelowBase } from '../apply/delivery.ts';
 import { tryReplayIntoStore } from '../apply/store-replay.ts';
 import { noteServedByPeer } from '../lag/lagging-replica.ts';
@@ -34,6 +34,7 @@ import type { Replicas } from '../state/context.ts';
 import { isLocked, type Partition } from '../state/partition.ts';
 import { isSwitching } from '../state/services/steps.ts';
 import { markDirty } from '../turns.ts';
+import { noteMachineAt } from '../units/queue.ts';
 import { pauseApplying } from '../units/stages.ts';
 import { unservedError } from './unserved.ts';
 
@@ -158,9 +159,14 @@ async function beginRestore(replicas: Replicas, { partition, base }: Restore): P
       forgetUntaken(replicas, partition, await savedIndexOf(replicas, partition).catch(() => 0)),
     );
   }
-  if (!tellsSavedIndex(replicas, partition)) return;
+  const isSaved = tellsSavedIndex(replicas, partition);
+  // The base of a named log moves by itself, so a program that builds its state from the events
+  // needs the entries below it too.
+  const isRebuilt = partition.namedLog !== undefined && replicas.events.has('entryRestored');
+  if (!isSaved && !isRebuilt) return;
   await pauseApplying(replicas, partition, 'openingStore', async () => {
-    await openSavedState(replicas, partition);
+    if (isSaved) await openSavedState(replicas, partition);
+    else noteMachineAt(partition, originalIndex(partition.gaps, partition.raft.log.compactedIndex));
     await deliverBelowBase(replicas, partition);
   });
 }

@@ -3,7 +3,7 @@
 
 import { invalidOption, KommanderError } from '../../../base/errors.ts';
 import { unusedVariable } from '../../../base/unused.ts';
-import { isRetired } from '../../../cluster/partition-map.ts';
+import { isRetired, logSpace } from '../../../cluster/partition-map.ts';
 import type { PartitionId, StoredPartition } from '../../../ports/wal.ts';
 import { factoryOf } from '../../shared/index.ts';
 import { spaceHere } from '../replicas.ts';
@@ -19,7 +19,8 @@ export function unservedError(
 ): KommanderError | undefined {
   const { settings, cluster } = replicas;
   const space = spaceHere(replicas, partitionId);
-  if (partitionId === 0 || factoryOf(settings, cluster.map, space) !== undefined) return undefined;
+  if (partitionId === 0 || space === logSpace) return undefined;
+  if (factoryOf(settings, cluster.map, space) !== undefined) return undefined;
   const name = cluster.map.machines[space ?? -1];
   if (name !== undefined)
     return new KommanderError(

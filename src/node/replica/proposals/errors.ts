@@ -39,8 +39,12 @@ export function proposalDropped(partition: Pick<Partition, 'id'>): KommanderErro
 /** This node is the leader and cannot store the write. */
 export function diskFull(replicas: Replicas, partition: Partition): KommanderError {
   const { nodeId } = replicas.settings;
+  const { largestLogs } = replicas.writer;
+  // The callers of a service may be strangers, to whom the names of logs must not be shown.
+  const isShown = largestLogs !== '' && partition.machine === undefined;
+  const logs = isShown ? `. Its largest logs are ${largestLogs}` : '';
   return new KommanderError(
-    `the disk of "${nodeId}", which leads partition ${partition.id}, is full; nothing was written, free some space there, then try again`,
+    `the disk of "${nodeId}", which leads partition ${partition.id}, is full; nothing was written, free some space there, then try again${logs}`,
     { code: 'DISK_FULL', details: { partitionId: partition.id, nodeId } },
   );
 }

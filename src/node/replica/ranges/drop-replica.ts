@@ -33,6 +33,7 @@ import { isApplierBusy } from '../state/apply.ts';
 import type { Replicas } from '../state/context.ts';
 import { isLogDropped, type Partition } from '../state/partition.ts';
 import { firstRangeState } from '../state/ranges.ts';
+import { continuousBackupOwner } from '../state/snapshots.ts';
 import { enqueueBase } from '../storage/queue.ts';
 import { dependentTarget } from './merge.ts';
 
@@ -54,12 +55,6 @@ export function dismissCallers(replicas: Replicas, partition: Partition): void {
   failCallersOfRemoved(replicas, partition);
   partition.leadership.waits.fail(noReplica(replicas, partition));
 }
-
-/**
- * The owner of the continuous backup's retention hold on a log. That hold never ends by itself, so
- * it does not delay dropping a removed replica: the remaining members have the entries.
- */
-export const continuousBackupOwner = 'continuous backup';
 
 /** Whether the replica has no unfinished applying, storing or snapshot, and no retention hold. */
 export function isAtRest({ raft, applyState, snapshots, storage, retention }: Partition): boolean {

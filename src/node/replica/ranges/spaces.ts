@@ -2,9 +2,9 @@
 // of key hashes, so the space decides which machine a partition runs. The partition map records it,
 // except for the target of a split that is ahead of the map, and for a partition that has left the
 // map and is not deleted yet. The log store keeps the spaces of these two kinds, because a restart
-// needs their machines.
+// needs their machines, and must not give one to a named log.
 
-import { type PartitionMap, spaceOf } from '../../../cluster/partition-map.ts';
+import { logSpace, type PartitionMap, spaceOf } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { encodeSpaces, metaKeys } from '../../shared/index.ts';
 import { spaceHere } from '../replicas.ts';
@@ -27,12 +27,13 @@ export function inheritSpace(
  */
 export function reviewSpaces(replicas: Replicas, former: PartitionMap): void {
   const { partitions, ranges, cluster } = replicas;
-  if (cluster.map.machines.length === 0) return;
+  if (cluster.map.machines.length === 0 && !cluster.map.hasHadLogs) return;
   const spaces = new Map<PartitionId, number>();
   for (const { id } of [...partitions.values(), ...ranges.retiredPartitions]) {
     if (cluster.map.entries.has(id)) continue;
     const space = spaceOf(former, id) ?? ranges.hashSpaces.get(id);
-    if (space !== undefined) spaces.set(id, space);
+    const isNeeded = cluster.map.machines.length > 0 || space === logSpace;
+    if (space !== undefined && isNeeded) spaces.set(id, space);
   }
   if (spaces.size > 0 || ranges.hashSpaces.size > 0)
     storeMeta(replicas, metaKeys.spaces, encodeSpaces(spaces));

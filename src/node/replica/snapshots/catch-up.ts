@@ -15,6 +15,7 @@ import { usualCheckpoint } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import type { CatchUp } from '../state/snapshots.ts';
+import { bytesBetween } from './log-limits.ts';
 import { lastSnapshotBytes } from './stored.ts';
 
 /**
@@ -68,7 +69,11 @@ export function reviewCatchUps(replicas: Replicas, partition: Partition): void {
     const index = neededIndex(progress);
     if (lastSeenTick === undefined || index < raft.log.compactedIndex) continue;
     if (index >= retention.allowedIndex && progress.snapshotIndex === undefined) continue;
-    const keptBytes = bytesAfter(partition, index);
+    // What a named log keeps anyway costs nothing, however far behind its end the follower is.
+    const keptBytes =
+      partition.namedLog === undefined
+        ? bytesAfter(partition, index)
+        : bytesBetween(partition, index, retention.allowedIndex);
     const isReceiving = progress.snapshotIndex !== undefined;
     const backlogBytes = isReceiving ? keptBytes : (former?.get(replicaId)?.backlogBytes ?? 0);
     // The leader keeps no more bytes than its disk still has free: a follower is no reason to fill

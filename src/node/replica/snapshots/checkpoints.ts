@@ -50,6 +50,8 @@ export function wantCheckpoint(replicas: Replicas, partition: Partition): void {
 
 function isDue(replicas: Replicas, partition: Partition): boolean {
   const { checkpointBytes: bytes, checkpointEntries: entries } = replicas.settings;
+  // Each replica of a named log moves its base by itself (`named-logs.ts`).
+  if (partition.namedLog !== undefined) return false;
   // Without `snapshot()`, the log is never compacted, so a checkpoint would only make it longer.
   if (partition.machine !== undefined && partition.machine.snapshot === undefined) return false;
   // At most one byte of snapshot is written per byte of log, so a large state gets fewer

@@ -6,6 +6,7 @@ import type { LogIndex } from '../../../raft/types.ts';
 import { decodeNumber, encodeNumber, metaKeys, originalIndex } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
+import { continuousBackupOwner } from '../state/snapshots.ts';
 import { storeMeta, storeMetaLazily } from '../storage/queue.ts';
 
 /** The partitions that are recorded. More would not change the advice. */
@@ -14,8 +15,15 @@ export const missedPartitionsMax = 100;
 /** Called when a snapshot at `index` is queued, so that the record is stored no later than it. */
 export function noteMissedEntries(replicas: Replicas, partition: Partition, index: LogIndex): void {
   const { id: partitionId, machine, gaps } = partition;
-  if (machine !== undefined || replicas.settings.savedIndex !== undefined) return;
   const throughIndex = originalIndex(gaps, index);
+  for (const { owner, fromIndex } of partition.retention.holds) {
+    if (fromIndex > index || owner === continuousBackupOwner) continue;
+    const fields = { partitionId, owner, throughIndex };
+    replicas.observe({ level: 'warn', name: 'held-entries-missed', fields });
+  }
+  if (machine !== undefined || replicas.settings.savedIndex !== undefined) return;
+  // What a named log skips has passed its limits.
+  if (partition.namedLog !== undefined) return;
   // Such a snapshot only says where a restored or recovered log begins.
   if (throughIndex === 0) return;
   const { missedIndexes } = replicas.checkpoints;

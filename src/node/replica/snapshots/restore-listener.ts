@@ -39,7 +39,7 @@ export function loadCheckpoints(
   if (settings.savedIndex !== undefined) return;
   for (const partition of partitions.values()) {
     const { id, machine, retention, raft, applyState } = partition;
-    if (machine !== undefined) continue;
+    if (machine !== undefined || partition.namedLog !== undefined) continue;
     const index = decodeNumber(meta.get(metaKeys.restoredCheckpoint + id));
     if (meta.has(metaKeys.savedIndex)) retention.limitedThroughIndex = raft.log.lastIndex;
     else if (index > applyState.machineIndex) noteMachineAt(partition, index);
@@ -78,6 +78,7 @@ export function ignoresCheckpoint(replicas: Replicas, partition: Partition, entr
 function isOnlyCopy({ settings }: Replicas, partition: Partition): boolean {
   return (
     partition.machine === undefined &&
+    partition.namedLog === undefined &&
     settings.savedIndex === undefined &&
     !hasReached(partition, settings.explicitCheckpointLimits)
   );

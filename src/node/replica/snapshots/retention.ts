@@ -7,6 +7,8 @@
 //   that a member still lacks: the leader writes the index that all members have stored into the
 //   checkpoint entry, and every replica respects that index.
 //
+// A named log has limits of its own instead (`named-logs.ts`).
+//
 // Compaction then stops short of `allowedIndex` for a follower that is catching up (`catch-up.ts`),
 // for a peer that is receiving a snapshot (`receivers.ts`), and for holds. A hold pins the log from
 // some index on, and is taken in this process. Holds are not stored, because a hold whose owner
@@ -26,6 +28,7 @@ import { enqueueBase, isDiskFull, isQueueFull } from '../storage/queue.ts';
 import { guard } from '../turns.ts';
 import { lowestCatchUp, markCheckpoint, reviewCatchUps } from './catch-up.ts';
 import { keepCheaperLog, shedCheaperLogs } from './cheaper-log.ts';
+import { droppableIndex, noteCompacted } from './log-limits.ts';
 import { trailingBytesIndex } from './marks.ts';
 import { forgetReceiver, reviewReceivers } from './receivers.ts';
 import { hasReached, isKeptForListener } from './restore-listener.ts';
@@ -57,6 +60,7 @@ export function allowCompaction(
   partition: Partition,
   checkpoint: { readonly index: LogIndex; readonly membersIndex: LogIndex },
 ): void {
+  if (partition.namedLog !== undefined) return compactNamedLog(replicas, partition);
   const { retention } = partition;
   const { trailingEntries } = replicas.settings;
   const { membersIndex: storedIndex } = checkpoint;
@@ -69,8 +73,20 @@ export function allowCompaction(
     retention.limitedBy = trailingEntries > 0 ? 'trailingEntries' : undefined;
   }
   markCheckpoint(partition, checkpoint.index);
+  compactForPeers(replicas, partition);
+}
+
+/** Compacts a named log as far as its last review has allowed, and its base does. */
+export function compactNamedLog(replicas: Replicas, partition: Partition): void {
+  const { namedLog, retention, storage } = partition;
+  retention.allowedIndex = Math.min(namedLog?.confirmedIndex ?? 0, storage.baseIndex);
+  compactForPeers(replicas, partition);
+}
+
+/** Compacts up to a new `allowedIndex`, except for what the peers that are behind need. */
+function compactForPeers(replicas: Replicas, partition: Partition): void {
   reviewCatchUps(replicas, partition);
-  if (retention.receivers !== undefined) reviewReceivers(replicas, partition);
+  if (partition.retention.receivers !== undefined) reviewReceivers(replicas, partition);
   compactAsAllowed(replicas, partition);
 }
 
@@ -130,8 +146,12 @@ function compactAsAllowed(replicas: Replicas, partition: Partition): void {
   );
   if (allowedIndex > raft.log.compactedIndex) replicas.owner.beforeCompaction(partition);
   const hold = lowestHold(partition);
-  const throughIndex = Math.min(allowedIndex, (hold?.fromIndex ?? Number.POSITIVE_INFINITY) - 1);
-  if (hold !== undefined && throughIndex < allowedIndex) {
+  const unheldIndex = Math.min(allowedIndex, (hold?.fromIndex ?? Number.POSITIVE_INFINITY) - 1);
+  const throughIndex =
+    partition.namedLog === undefined
+      ? unheldIndex
+      : droppableIndex(replicas, partition, unheldIndex);
+  if (hold !== undefined && unheldIndex < allowedIndex) {
     const { owner, fromIndex } = hold;
     const fields = { partitionId: partition.id, owner, fromIndex, allowedIndex };
     replicas.observe({ level: 'debug', name: 'compaction-held', fields });
@@ -141,6 +161,7 @@ function compactAsAllowed(replicas: Replicas, partition: Partition): void {
   // The core drops the entries before the store does, so nothing reads an entry that is being
   // removed.
   compactLog(raft, throughIndex);
+  noteCompacted(partition);
   partition.pages.clear();
   // A peer that installed this snapshot would miss the entries compacted after it.
   if ((partition.snapshots.latest?.index ?? 0) < throughIndex) forgetLatestSnapshot(partition);
@@ -262,10 +283,14 @@ export function logKeeper(replicas: Replicas, partition: Partition): LogKeeper {
   if (isKeptForListener(replicas, partition) && hasReached(partition, { entries, bytes }))
     return { reason: 'restoreListener' };
   const hold = lowestHold(partition);
-  if (hold !== undefined && hold.fromIndex <= retention.allowedIndex) {
+  const isNamed = partition.namedLog !== undefined;
+  const wantedIndex = isNamed
+    ? droppableIndex(replicas, partition, partition.applyState.lastApplied)
+    : retention.allowedIndex;
+  if (hold !== undefined && hold.fromIndex <= wantedIndex) {
     return { reason: 'hold', owner: hold.owner, fromIndex: hold.fromIndex };
   }
-  if (checkpoints.index === 0) return { reason: 'noCheckpoint' };
+  if (checkpoints.index === 0 && !isNamed) return { reason: 'noCheckpoint' };
   if (transferIndex(partition) < retention.allowedIndex) return { reason: 'snapshotTransfer' };
   const catchUp = lowestCatchUp(partition);
   if (catchUp !== undefined && catchUp.index < retention.allowedIndex)
@@ -278,7 +303,7 @@ export function logKeeper(replicas: Replicas, partition: Partition): LogKeeper {
     case 'trailingEntries':
       return { reason: 'trailingEntries' };
     default:
-      return { reason: 'nextCheckpoint' };
+      return { reason: isNamed ? 'retention' : 'nextCheckpoint' };
   }
 }
 

@@ -41,6 +41,19 @@ export async function savedIndexOf({ settings }: Replicas, { id }: Partition): P
   }
 }
 
+/** The same as an index of the stored log. Without an answer it is 0, which loses nothing. */
+export async function savedStoredIndex(
+  replicas: Replicas,
+  partition: Partition,
+): Promise<LogIndex> {
+  const answer = await savedIndexOf(replicas, partition).catch((error: unknown) => {
+    const fields = { partitionId: partition.id, reason: messageOf(error) };
+    replicas.observe({ level: 'warn', name: 'checkpoint-failed', fields });
+    return 0;
+  });
+  return storedIndex(partition.gaps, answer) ?? 0;
+}
+
 /**
  * Learns with which state the program begins, before any entry is delivered.
  * @throws APPLY_FAILED, ENTRIES_COMPACTED

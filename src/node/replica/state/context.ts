@@ -17,6 +17,7 @@ import { type NodeLag, newNodeLag } from './lag.ts';
 import type { LastResort, LeaderLog, LeaderSurveys, RefusedVotes, Stall } from './leadership.ts';
 import type { VoterCheck } from './membership.ts';
 import { type MemoryWatch, newMemoryWatch } from './memory.ts';
+import type { NamedLogWork } from './named-logs.ts';
 import { type NodeOutcomes, newNodeOutcomes } from './outcomes.ts';
 import type { Partition } from './partition.ts';
 import { type Answers, newAnswers } from './proposals.ts';
@@ -64,6 +65,8 @@ export interface ReplicaOwner {
   readonly onSystemLagging: () => void;
   /** Commits a change of the map's builds, and resolves when this node's map shows it. */
   readonly changeBuilds: (command: BuildCommand, limits: WaitLimits) => Promise<void>;
+  /** Resolves when this node's map has every change that was committed before. */
+  readonly refreshMap: (limits: WaitLimits) => Promise<void>;
   /** The last moment to take a hold on entries that may be compacted. */
   readonly beforeCompaction: (partition: Partition) => void;
   /** The version of a service's state has become known, or has changed. */
@@ -135,6 +138,7 @@ export interface Replicas extends Shared {
   readonly writer: StorageWriter;
   readonly snapshots: NodeSnapshots;
   readonly checkpoints: CheckpointSchedule;
+  readonly namedLogs: NamedLogWork<Partition>;
   readonly ranges: NodeRanges<Partition>;
   readonly sessionWork: SessionWork;
   readonly serviceSteps: ServiceSteps<Partition>;
@@ -190,6 +194,7 @@ export function newReplicas(
     writer: newStorageWriter(),
     snapshots: newNodeSnapshots(nowMs(shared)),
     checkpoints: newCheckpointSchedule(),
+    namedLogs: { wantingBase: new Set(), storingCount: 0, isConfirming: false },
     ranges: newNodeRanges(spaces),
     sessionWork: newSessionWork(),
     serviceSteps: newServiceSteps(),

@@ -4,7 +4,12 @@ import { LazySet } from '../../../base/lazy-collections.ts';
 import type { SnapshotWriter } from '../../../ports/snapshot-store.ts';
 import type { NodeId, SnapshotIdentity } from '../../../ports/transport.ts';
 import type { InstallSnapshot, LogIndex, ReplicaId, Snapshot, Term } from '../../../raft/types.ts';
-import type { RecoveredStore, SnapshotDescriptor, Wait } from '../../shared/index.ts';
+import type {
+  EarlierMembers,
+  RecoveredStore,
+  SnapshotDescriptor,
+  Wait,
+} from '../../shared/index.ts';
 
 /** A backup that waits for a stored snapshot at `index` or later. */
 export interface SnapshotWait {
@@ -79,8 +84,12 @@ export interface Snapshots {
  */
 export interface LogSearch {
   readonly term: Term;
+  /** The member that needs the entry. */
+  readonly replicaId: ReplicaId;
   readonly fromIndex: LogIndex;
   isFinished: boolean;
+  /** Whether this node has given the leadership away for that member, in any term. */
+  hasHandedOver: boolean;
 }
 
 const resolved = Promise.resolve();
@@ -215,6 +224,12 @@ export interface Hold {
   fromIndex: LogIndex;
 }
 
+/**
+ * The owner of the continuous backup's retention hold on a log. That hold never ends by itself, so
+ * it does not delay dropping a removed replica: the remaining members have the entries.
+ */
+export const continuousBackupOwner = 'continuous backup';
+
 /** A log index, and the size of the entries applied up to it since the start. */
 export interface Mark {
   readonly index: LogIndex;
@@ -274,9 +289,19 @@ export interface Retention {
    * The checkpoints up to this index may have been applied with `savedIndex`, which is gone now.
    */
   limitedThroughIndex: LogIndex;
+  /**
+   * Without a state machine: the members before each change among the kept entries
+   * (`earlier-members.ts`). The list has every change after `membersKnownIndex`.
+   */
+  earlierMembers: readonly EarlierMembers[];
+  membersKnownIndex: LogIndex;
+  /** The search for a change before that index (`log-start.ts`). */
+  membersSearch: 'running' | 'done' | undefined;
 }
 
-export function newRetention(compactedIndex: LogIndex): Retention {
+const noChanges: readonly EarlierMembers[] = [];
+
+export function newRetention(compactedIndex: LogIndex, baseIndex: LogIndex): Retention {
   return {
     holds: new LazySet(),
     appliedBytes: 0,
@@ -292,5 +317,8 @@ export function newRetention(compactedIndex: LogIndex): Retention {
     measuredRangeIndex: 0,
     limitedBy: undefined,
     limitedThroughIndex: 0,
+    earlierMembers: noChanges,
+    membersKnownIndex: baseIndex,
+    membersSearch: undefined,
   };
 }

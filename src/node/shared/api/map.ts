@@ -2,6 +2,7 @@
 
 import type { Hashes, KeyRouting } from '../../../cluster/hash-ranges.ts';
 import type { MemberStep } from '../../../cluster/member-plan.ts';
+import type { RetentionLimits } from '../../../cluster/named-logs.ts';
 import type { RangeChange } from '../../../cluster/partition-map.ts';
 import type { MachineFactory } from '../../../ports/state-machine.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -9,13 +10,16 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { PlacementOptions } from './balance.ts';
 import type { WaitOptions } from './calls.ts';
 
-export type { Hashes, KeyRouting, RangeChange };
+export type { Hashes, KeyRouting, RangeChange, RetentionLimits };
 
 /** One partition in the map: the keys that it owns, and how its replicas are placed. */
 export interface PartitionInfo {
   readonly partitionId: PartitionId;
   /** Its name in the option `machines`; absent if it has none. */
   readonly machine?: string;
+  /** The name and the limits of a named log; absent for other partitions. */
+  readonly name?: string;
+  readonly keep?: RetentionLimits;
   /** The range of key hashes that the partition owns; undefined if it owns no keys. */
   readonly range: Hashes | undefined;
   /** Grows with every split and merge of this partition. */
@@ -41,6 +45,17 @@ export interface PartitionChangeOptions extends WaitOptions {
   readonly timeoutMs?: number;
   /** Changes nothing, and returns what would happen. */
   readonly plan?: boolean;
+}
+
+/** What `createPartition` creates. */
+export interface CreatePartitionOptions extends PartitionChangeOptions, PlacementOptions {
+  /**
+   * Makes it a named log, which has no state machine: 1 to 128 characters, each a letter from A to
+   * Z in either case, a digit, or one of `._-:/`.
+   */
+  readonly name?: string;
+  /** The limits of a named log. Default: none, and it keeps everything. */
+  readonly keep?: RetentionLimits | undefined;
 }
 
 /** Where a range of hashes is split. For a merge, `at` selects the range. */
@@ -70,8 +85,27 @@ export interface PartitionChange {
 export interface PartitionMethods {
   /** The newest map that this node knows. */
   partitionMap(): PartitionMapInfo;
-  /** Creates an empty partition that owns no keys, and is addressed by its id. */
-  createPartition(options?: PartitionChangeOptions & PlacementOptions): Promise<PartitionChange>;
+  /**
+   * Creates an empty partition that owns no keys, and is addressed by its id. All callers who ask
+   * for one `name` get the same partition, so a program may call this at every start.
+   *
+   * @throws INVALID_OPTION `name` or `keep` is not valid
+   * @throws PARTITION_REFUSED the name exists with another `keep`; use `setRetention`
+   * @throws UPGRADE_NEEDED a member has an earlier release, or `holdGeneration`
+   */
+  createPartition(options?: CreatePartitionOptions): Promise<PartitionChange>;
+  /** The id of the named log, by the newest map that this node knows; undefined if it has none. */
+  partitionNamed(name: string): PartitionId | undefined;
+  /**
+   * Replaces the limits of a named log. A limit that `keep` leaves out no longer applies.
+   *
+   * @throws INVALID_OPTION, UNKNOWN_PARTITION, PARTITION_REFUSED (it has no name)
+   */
+  setRetention(
+    partitionId: PartitionId,
+    keep: RetentionLimits,
+    options?: WaitOptions,
+  ): Promise<void>;
   /** Removes a partition that owns no keys, and deletes its data on all nodes. */
   removePartition(
     partitionId: PartitionId,

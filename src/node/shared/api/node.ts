@@ -29,7 +29,7 @@ import type { DiagnosisMethods } from './diagnosis.ts';
 import type { EventMethods } from './events.ts';
 import type { FeedMethods, KeyMove } from './feed.ts';
 import type { NodeHttp } from './http.ts';
-import type { PartitionMethods } from './map.ts';
+import type { PartitionMethods, RetentionLimits } from './map.ts';
 import type { MemoryStatus } from './memory.ts';
 import type { MetricMethods } from './metrics.ts';
 import type { QueryOptions, Route, RoutedAnswer } from './routing.ts';
@@ -96,7 +96,7 @@ export type LogKeeper =
    * receiving a snapshot will need the entries after it. `trailingEntries`: the option of this name
    * keeps them. `nextCheckpoint`: the next checkpoint will compact the log. `restoreListener`: an
    * automatic checkpoint would be due, but there is no state machine, and this node listens for
-   * `entryRestored`.
+   * `entryRestored`. `retention`: it is a named log, and keeps what its limits say.
    */
   | {
       readonly reason:
@@ -105,13 +105,18 @@ export type LogKeeper =
         | 'snapshotTransfer'
         | 'trailingEntries'
         | 'nextCheckpoint'
-        | 'restoreListener';
+        | 'restoreListener'
+        | 'retention';
     };
 
 /** The length of a replica's log, and the reason for it. */
 export interface LogStatus {
   /** Number of stored entries, that is, those above `compactedIndex`. */
   readonly entries: number;
+  /** The lowest index from which a feed can read this replica. */
+  readonly firstIndex: LogIndex;
+  /** For a named log: the size of the data of its applied entries, as `keep.bytes` counts it. */
+  readonly bytes?: number;
   /** Index of the last checkpoint or installed snapshot on this node; 0 if there is none. */
   readonly checkpointIndex: LogIndex;
   /** Applied since the checkpoint. Above the options' limits, the leader makes a new one. */
@@ -142,6 +147,9 @@ export interface PartitionStatus {
   readonly partitionId: PartitionId;
   /** Its name in the option `machines`; absent if it has none. */
   readonly machine?: string;
+  /** The name and the limits of a named log; absent for other partitions. */
+  readonly name?: string;
+  readonly keep?: RetentionLimits;
   /** The version of its service in this replica; absent without a service or a replica. */
   readonly machineVersion?: number;
   /** Without a replica, this node does not know the present leader, members or position. */
@@ -383,6 +391,7 @@ export interface KommanderNode
    * @param owner 1 to 128 characters; identifies the hold in `status()`
    * @throws INVALID_ARGUMENT (the entry is already compacted), TOO_MANY_HOLDS (64 in a partition),
    *   UNKNOWN_PARTITION
+   * @throws NO_REPLICA this node has no replica, or does not know yet where its log will begin
    * @throws NODE_CLOSED, WAL_FAILED, NODE_WIPED
    */
   retain(partitionId: PartitionId, fromIndex: LogIndex, owner: string): LogHold;

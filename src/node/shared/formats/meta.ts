@@ -51,6 +51,8 @@ export const metaKeys = {
   savedIndex: 'saved-index',
   /** With a partition's id after it: the last entry that its log has skipped, or 0. */
   missedEntries: 'missed-entries-',
+  /** With a partition's id after it: its members before the base (`earlier-members.ts`). */
+  earlierMembers: 'earlier-members-',
   /** With a partition's id after it: the first entry that the saved state may lack, or 0. */
   untakenEntry: 'untaken-entry-',
   /** With a partition's id after it: the program's last checkpoint in its restored log. */

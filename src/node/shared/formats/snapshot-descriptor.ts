@@ -2,6 +2,7 @@
 // at which the stored log begins) and of an `installSnapshot` message
 // (docs/internals/stored-formats.md#snapshots).
 
+import { assert } from '../../../base/assert.ts';
 import { ByteReader, ByteWriter, MalformedBytesError } from '../../../base/bytes.ts';
 import { flag, optional, record, whole } from '../../../base/codec.ts';
 import { KommanderError } from '../../../base/errors.ts';
@@ -10,6 +11,7 @@ import type { SnapshotFacts } from '../../../ports/snapshot-store.ts';
 import type { SnapshotIdentity } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex, Term } from '../../../raft/types.ts';
+import { type LogMark, logMarksCodec } from './log-marks.ts';
 
 /** A snapshot in a `SnapshotStore`. */
 export interface NamedSnapshot extends SnapshotFacts {
@@ -37,6 +39,8 @@ export interface SnapshotDescriptor {
   readonly parts: readonly SnapshotPart[];
   /** Absent if no split, merge or removal of the replica has touched the state. */
   readonly range?: RangeState;
+  /** Only in the base of a named log: the sizes and ages of the entries up to that base. */
+  readonly marks?: readonly LogMark[];
 }
 
 /** The part that the state machine's `snapshot()` produced. */
@@ -73,13 +77,17 @@ const rangeCodec = record<RangeState>({
   sealedFor: optional(whole),
   isEmptied: flag,
 });
+/** The version with `marks` at its end, and without `range`. */
+const marksFormatVersion = 3;
 const partsMax = 64;
 
 export function encodeDescriptor(descriptor: SnapshotDescriptor): Uint8Array {
-  const { stored, clock, machineIndex, parts, range } = descriptor;
+  const { stored, clock, machineIndex, parts, range, marks } = descriptor;
   const writer = new ByteWriter(128);
   const hasRange = range !== undefined && (range.version > 0 || range.isEmptied);
-  writer.uint8(hasRange ? rangeFormatVersion : formatVersion);
+  assert(!hasRange || marks === undefined, 'a named log is never split or merged');
+  const withoutRange = marks === undefined ? formatVersion : marksFormatVersion;
+  writer.uint8(hasRange ? rangeFormatVersion : withoutRange);
   if (hasRange) rangeCodec.write(writer, range);
   writer.text(stored?.name ?? '');
   writer.uint53(stored?.byteLength ?? 0);
@@ -91,6 +99,7 @@ export function encodeDescriptor(descriptor: SnapshotDescriptor): Uint8Array {
     writer.text(name);
     writer.varint(byteLength);
   }
+  if (marks !== undefined) logMarksCodec.write(writer, marks);
   return writer.finish();
 }
 
@@ -102,9 +111,9 @@ export function encodeDescriptor(descriptor: SnapshotDescriptor): Uint8Array {
 export function decodeDescriptor(bytes: Uint8Array): SnapshotDescriptor {
   const reader = new ByteReader(bytes);
   const version = reader.uint8();
-  if (version !== formatVersion && version !== rangeFormatVersion)
+  if (version < formatVersion || version > marksFormatVersion)
     throw newerVersion(`format ${version}`);
-  const range = version === formatVersion ? undefined : rangeCodec.read(reader);
+  const range = version === rangeFormatVersion ? rangeCodec.read(reader) : undefined;
   if (range?.version === 0 && !range.isEmptied)
     throw new MalformedBytesError('a first range in the format of later ones');
   const name = reader.text();
@@ -118,6 +127,7 @@ export function decodeDescriptor(bytes: Uint8Array): SnapshotDescriptor {
     name: reader.text(),
     byteLength: reader.varint(),
   }));
+  const marks = version === marksFormatVersion ? logMarksCodec.read(reader) : undefined;
   if (reader.remaining > 0)
     throw new MalformedBytesError('unexpected bytes after a snapshot descriptor');
   if (!/^[a-z0-9-]{0,128}$/.test(name)) throw new MalformedBytesError('invalid snapshot name');
@@ -131,7 +141,7 @@ export function decodeDescriptor(bytes: Uint8Array): SnapshotDescriptor {
   if (new Set(parts.map((part) => part.name)).size < parts.length)
     throw new MalformedBytesError('a snapshot has the same part twice');
   const stored = name === '' ? undefined : { name, ...metadata };
-  return { stored, clock, machineIndex, parts, ...(range && { range }) };
+  return { stored, clock, machineIndex, parts, ...(range && { range }), ...(marks && { marks }) };
 }
 
 /** Decodes the `data` of a log's base or of a message; undefined without a state machine. */

@@ -21,8 +21,8 @@ export function keyMapOf(node: Pick<KommanderNode, 'partitionMap'>): PartitionMa
   return { ...map, partitions: map.partitions.filter(isKeyStorePartition) };
 }
 
-function isKeyStorePartition({ machine }: PartitionInfo): boolean {
-  return machine === undefined;
+function isKeyStorePartition({ machine, name }: PartitionInfo): boolean {
+  return machine === undefined && name === undefined;
 }
 
 /** Times that a request tries again while splits and merges keep changing the map. */

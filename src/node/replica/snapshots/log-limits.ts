@@ -1,0 +1,118 @@
+// Applies the limits of a named log to one replica: counts its entries, and says how far they may
+// be dropped. `named-logs.ts` decides when that is done.
+
+import { must } from '../../../base/assert.ts';
+import type { RetentionLimits } from '../../../cluster/named-logs.ts';
+import type { Entry, LogIndex } from '../../../raft/types.ts';
+import {
+  effectsOf,
+  isSystemType,
+  originalEntries,
+  originalIndex,
+  payloadDataStart,
+  payloadTimestamp,
+  retryElectionTimeouts,
+  sessionEntryIn,
+  storedIndex,
+} from '../../shared/index.ts';
+import type { Replicas } from '../state/context.ts';
+import {
+  firstMarks,
+  type NamedLogState,
+  newLogMarks,
+  newNamedLogState,
+} from '../state/named-logs.ts';
+import type { Partition } from '../state/partition.ts';
+import { addEntry, cutMarks, markAt, markStepsOf, passedIndex } from './log-marks.ts';
+
+/** Called when the partition of a named log has been opened. */
+export function openNamedLog(replicas: Replicas, partition: Partition): void {
+  const { gaps, storage, raft } = partition;
+  // A base without marks is where its log begins.
+  const marks = storage.durableBase?.marks ?? firstMarks(originalIndex(gaps, storage.baseIndex));
+  const isNew = originalIndex(gaps, raft.log.lastIndex) === 0;
+  partition.namedLog = newNamedLogState(marks, isNew ? 0 : tickForHolds(replicas));
+  noteCompacted(partition);
+  replicas.wal._allowLastingLogs?.();
+}
+
+/** Holds are not stored, so their owners need until this tick to take them on a new process. */
+export function tickForHolds({ node, settings }: Replicas): number {
+  return node.tickCount + retryElectionTimeouts * settings.electionTicks;
+}
+
+/** Called when a leader's snapshot at `index` has replaced the log. */
+export function noteLogReplaced({ namedLog, gaps }: Partition, index: LogIndex): void {
+  if (namedLog !== undefined) namedLog.marks = newLogMarks(firstMarks(originalIndex(gaps, index)));
+}
+
+export function noteCompacted({ namedLog, gaps, raft }: Partition): void {
+  if (namedLog !== undefined)
+    cutMarks(namedLog.marks, originalIndex(gaps, raft.log.compactedIndex));
+}
+
+/** Counts the application's committed entries, before they are delivered. */
+export function countEntries(
+  replicas: Replicas,
+  partition: Partition,
+  entries: readonly Entry[],
+): void {
+  const { marks } = stateOf(partition);
+  const steps = markStepsOf(limitsOfLog(replicas, partition));
+  for (const entry of originalEntries(partition.gaps, entries)) {
+    const bytes = dataBytesOf(entry);
+    if (bytes > 0) addEntry(marks, steps, entry.index, bytes, payloadTimestamp(entry));
+  }
+}
+
+/** Empty data counts as one byte, or such entries would never pass a limit. */
+function dataBytesOf(entry: Entry): number {
+  if (!isSystemType(entry)) return entry.end - payloadDataStart(entry) || 1;
+  const content = must(
+    sessionEntryIn(entry),
+    'only sessions put commands into entries of their own',
+  );
+  let bytes = 0;
+  if (content.kind !== 'placeholder')
+    for (const { data } of effectsOf(content)) bytes += data.byteLength || 1;
+  return bytes;
+}
+
+/** The last mark up to `indexMax` before which every entry has passed a limit, as a stored index. */
+export function droppableIndex(
+  replicas: Replicas,
+  partition: Partition,
+  indexMax: LogIndex,
+): LogIndex {
+  const { gaps } = partition;
+  const { marks } = stateOf(partition);
+  const passed = passedIndex(marks, limitsOfLog(replicas, partition), trustedTimeMs(replicas));
+  const { index } = markAt(marks, Math.min(passed, originalIndex(gaps, indexMax)));
+  return Math.min(indexMax, must(storedIndex(gaps, index), 'a mark is in no gap'));
+}
+
+/** About the size of the entries between two stored indexes. */
+export function bytesBetween(
+  partition: Partition,
+  afterIndex: LogIndex,
+  throughIndex: LogIndex,
+): number {
+  const bytesAt = (index: LogIndex): number =>
+    markAt(stateOf(partition).marks, originalIndex(partition.gaps, index)).bytes;
+  return Math.max(0, bytesAt(throughIndex) - bytesAt(afterIndex));
+}
+
+/** A log that has left the map is deleted as a whole, and a read-only copy must never change. */
+function limitsOfLog({ cluster }: Replicas, { id }: Partition): RetentionLimits {
+  return cluster.genesis.isReadOnly ? {} : (cluster.map.entries.get(id)?.log?.keep ?? {});
+}
+
+/** A host may start with a clock that is years ahead, so a peer must have agreed with it. */
+function trustedTimeMs({ time, peers }: Replicas): number | undefined {
+  const isTrusted = time.start === undefined || peers.replicaIds.size === 1;
+  return isTrusted ? time.steadyClock.wallMs() : undefined;
+}
+
+function stateOf({ namedLog }: Partition): NamedLogState {
+  return must(namedLog, 'the partition is a named log');
+}
