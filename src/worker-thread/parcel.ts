@@ -44,6 +44,8 @@ const tags = {
    * Bytes in a block that they share with others. The number of the block and their offset follow.
    */
   spilled: 9,
+  /** Its time in milliseconds follows. */
+  date: 10,
 } as const;
 /**
  * Functions, symbols and big integers are not sent, and arrive as the symbol in this list. No valid
@@ -135,7 +137,10 @@ export class Packer {
     else if (value instanceof Uint8Array) this.#copy(value);
     else if (value instanceof Map) this.#list(tags.map, [...value], depth);
     else if (value instanceof Error) this.#list(tags.error, chainOf(value), depth);
-    else {
+    else if (value instanceof Date) {
+      this.#tag(tags.date, 0);
+      this.#number(value.getTime());
+    } else {
       this.#tag(tags.object, 0);
       // Inherited options count as well.
       for (const key in value) {
@@ -247,6 +252,8 @@ export class Unpacker {
         const block = this.#parcel.blocks[this.next() as number] as ArrayBuffer;
         return new Uint8Array(block, this.next() as number, size);
       }
+      case tags.date:
+        return new Date(this.#numbers[this.#numberAt++] as number);
       case tags.list:
         return this.#list(size);
       case tags.object:

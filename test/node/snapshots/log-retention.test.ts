@@ -272,7 +272,7 @@ for (const how of ['a member that is further behind', 'a member that was added l
 }
 
 /**
- * "c" has missed twenty entries. "d" was added after the checkpoint behind them, and leads.
+ * "c" has missed twenty entries. "d" has compacted them without regard for that, and leads.
  *
  * @returns how many of the twenty "c" sees when it returns after `trouble`
  */
@@ -283,16 +283,14 @@ async function seenBehindLateLeader(
   await using cluster = nodeCluster({ nodes: 4, machine: undefined, settings });
   await cluster.openAll();
   await cluster.makeLeader('a');
-  const change = (kind: 'remove' | 'addVoter', nodeId: string): Promise<unknown> =>
-    cluster.drive(cluster.node('a').changeMembership(1, [{ kind, nodeId }]));
-  await change('remove', 'd');
+  await cluster.restart('d', { logOnlyCompaction: 'checkpoint' });
   await write(cluster, 10);
   await cluster.run(50);
   await cluster.crash('c');
   await write(cluster, 20);
   const { index } = await cluster.drive(cluster.node('a').checkpoint(1));
   await cluster.run(50);
-  await change('addVoter', 'd');
+  await cluster.restart('d');
   await cluster.converge();
   await cluster.makeLeader('d');
   await trouble(cluster);

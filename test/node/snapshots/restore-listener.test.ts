@@ -161,7 +161,7 @@ test('a node that listens warns when its leader no longer has the entries that i
     const warnings = cluster.seat(nodeId).observed.filter(({ name }) => name === 'entries-missed');
     assert.deepEqual(
       warnings.map(({ level, fields }) => [level, fields.throughIndex]),
-      nodeId === 'b' ? [['warn', index]] : [],
+      nodeId === 'b' ? [['warn', index - 1]] : [],
     );
   }
 });

@@ -115,6 +115,8 @@ function retentionReasonText({ keptBy, keeper, isLong }: ReplicaReport['log']): 
       return 'a replica that is receiving a snapshot will need them';
     case 'catchUp':
       return `${keeper ?? 'a follower'} is catching up, and still lacks them`;
+    case 'retention':
+      return isLong ? 'many have passed its limits' : 'its limits keep them';
     default:
       return isLong ? 'a checkpoint is overdue' : 'nothing keeps checkpoints from compacting it';
   }
@@ -136,6 +138,8 @@ export function longLogAdvice({ partitionId, log: { keptBy, keeper } }: ReplicaR
     case 'snapshotTransfer':
     case 'catchUp':
       return `Wait: \`kommander explain ${partitionId}\` shows when the replica has caught up.`;
+    case 'retention':
+      return 'Wait a few seconds after a start. A log drops entries only while partition 0 has a leader.';
     default:
       return `Look for checkpoint-failed in the log of the leader. If it listens for entryRestored, give it the option \`savedIndex\`. If automatic checkpoints are off, call \`node.checkpoint(${partitionId})\`.`;
   }

@@ -42,6 +42,8 @@ export type StoreReport = { readonly partitionId: PartitionId } & (
   | { readonly kind: 'savedState' }
   /** The session table has little room left for idempotency keys. */
   | { readonly kind: 'sessions'; readonly message: string }
+  /** Not a problem by itself: the named logs that take the most of the node's disk. */
+  | { readonly kind: 'largestLogs'; readonly logs: string }
   /** A new disk lacks the data of an absent service. */
   | { readonly kind: 'noData'; readonly service: string }
 );

@@ -6,6 +6,7 @@ import { durationText, emptiedFinding, listed, sizeText } from '../../../base/wo
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Finding, NodeReport } from '../../shared/index.ts';
 import { otherDirectoryFinding } from '../../shared/index.ts';
+import type { StoreReport } from './facts.ts';
 import { memoryFinding } from './state-rules.ts';
 
 /** Why a node is refused or has failed. */
@@ -48,21 +49,30 @@ export function removalFinding(nodeId: NodeId, evidence: string): Finding {
   };
 }
 
-export function nodeFindings(report: NodeReport): Finding[] {
-  const rules = [spaceFinding, memoryFinding, syncFinding, loopFinding, formingFinding];
-  return rules.flatMap((rule) => rule(report) ?? []);
+export function nodeFindings(report: NodeReport, stores: readonly StoreReport[] = []): Finding[] {
+  const rules = [memoryFinding, syncFinding, loopFinding, formingFinding];
+  const findings = [spaceFinding(report, stores), ...rules.map((rule) => rule(report))];
+  return findings.filter((finding) => finding !== undefined);
 }
 
 export function isExpired({ certificate, wallMs }: NodeReport): boolean {
   return certificate !== undefined && certificate.endsAtMs < wallMs;
 }
 
-function spaceFinding({ nodeId, disk: { space, fullMs } }: NodeReport): Finding | undefined {
+function spaceFinding(
+  { nodeId, disk: { space, fullMs } }: NodeReport,
+  stores: readonly StoreReport[],
+): Finding | undefined {
   const evidence = space
     ? [`${sizeText(space.freeBytes)} of ${sizeText(space.totalBytes)} are free`]
     : [];
-  const nextStep =
-    'Enlarge the disk or free some space on it, but delete nothing in the data directory. No restart is needed.';
+  const logs = stores.find((each) => each.kind === 'largestLogs')?.logs;
+  if (logs !== undefined) evidence.push(`its largest logs are ${logs}`);
+  const logAdvice =
+    logs === undefined
+      ? ''
+      : ' While a majority has room, `setRetention` or `kommander partitions retention` shortens a log.';
+  const nextStep = `Enlarge the disk or free some space on it, but delete nothing in the data directory. No restart is needed.${logAdvice}`;
   if (fullMs !== undefined) {
     evidence.unshift(`its log store has refused writes for ${durationText(fullMs)}`);
     const summary = `the disk of node ${nodeId} is full: it stores nothing, so its replicas fall behind`;

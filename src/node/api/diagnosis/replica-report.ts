@@ -8,7 +8,7 @@ import type { NodeId } from '../../../ports/transport.ts';
 import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
 import { nodesOf, otherDirectoryOf } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
-import { isLeading, leaderNode, logKeeper } from '../../replica/index.ts';
+import { bytesBeyondLimits, isLeading, leaderNode, logKeeper } from '../../replica/index.ts';
 import type { ReplicaReport } from '../../shared/index.ts';
 import { messageText, usualCheckpoint } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
@@ -124,7 +124,9 @@ function logReport(api: Api, partition: Partition): ReplicaReport['log'] {
   };
 }
 
-function isLogLong({ settings }: Api, partition: Partition): boolean {
+function isLogLong({ settings, replicas }: Api, partition: Partition): boolean {
+  if (partition.namedLog !== undefined)
+    return bytesBeyondLimits(replicas, partition) >= longCheckpoints * usualCheckpoint.bytes;
   const { raft, checkpoints, storage, retention } = partition;
   // A checkpoint allows the log below it to be compacted. So this counts the entries since the last
   // checkpoint, plus older ones that something keeps from compaction (`heldEntries`). Entries that

@@ -58,7 +58,7 @@ export function uncappedFindingsOf(facts: Facts): Finding[] {
   const roots = ordered([
     ...contacts,
     ...unreachedFindings(facts),
-    ...reports.flatMap(nodeFindings),
+    ...reports.flatMap((report) => nodeFindings(report, facts.stores?.get(report.nodeId))),
     ...certificateFindings(facts),
     ...registryFindings(facts),
     ...clockFindings(facts),

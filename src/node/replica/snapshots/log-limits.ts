@@ -102,6 +102,12 @@ export function bytesBetween(
   return Math.max(0, bytesAt(throughIndex) - bytesAt(afterIndex));
 }
 
+/** About the size of the entries that have passed a limit, and are still there. */
+export function bytesBeyondLimits(replicas: Replicas, partition: Partition): number {
+  const passed = droppableIndex(replicas, partition, partition.applyState.lastApplied);
+  return bytesBetween(partition, partition.raft.log.compactedIndex, passed);
+}
+
 /** A log that has left the map is deleted as a whole, and a read-only copy must never change. */
 function limitsOfLog({ cluster }: Replicas, { id }: Partition): RetentionLimits {
   return cluster.genesis.isReadOnly ? {} : (cluster.map.entries.get(id)?.log?.keep ?? {});

@@ -107,6 +107,7 @@ async function dropDue(
         ? await savedStoredIndex(replicas, partition)
         : dueIndex;
       if (replicas.node.state !== 'running' || !isRunningLog(replicas, partition)) continue;
+      partition.retention.limitedBy = savedIndex < dueIndex ? 'savedIndex' : undefined;
       guard(replicas, partition, () => drop(replicas, partition, Math.min(dueIndex, savedIndex)));
     }
   }

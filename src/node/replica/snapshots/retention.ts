@@ -295,11 +295,12 @@ export function logKeeper(replicas: Replicas, partition: Partition): LogKeeper {
   const catchUp = lowestCatchUp(partition);
   if (catchUp !== undefined && catchUp.index < retention.allowedIndex)
     return { reason: 'catchUp', nodeId: replicas.peers.nodeIds.get(catchUp.replicaId) };
+  const savedIndex = partition.namedLog?.confirmedIndex ?? partition.storage.baseIndex;
   switch (retention.limitedBy) {
     case 'slowestReplica':
       return { reason: 'slowestReplica', nodeId: slowestReplica(replicas, partition) };
     case 'savedIndex':
-      return { reason: 'hold', owner: 'savedIndex', fromIndex: partition.storage.baseIndex + 1 };
+      return { reason: 'hold', owner: 'savedIndex', fromIndex: savedIndex + 1 };
     case 'trailingEntries':
       return { reason: 'trailingEntries' };
     default:

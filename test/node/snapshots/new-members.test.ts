@@ -1,0 +1,188 @@
+// A new member of a partition without a state machine gets every entry that the log still has.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { NodeOptions } from '../../../src/index.ts';
+import { metaKeys } from '../../../src/node/shared/formats/meta.ts';
+import { systemClock } from '../../../src/time/system-clock.ts';
+import { type NodeCluster, nodeCluster } from '../../support/node-cluster.ts';
+import {
+  numbersFrom,
+  type PlainLog,
+  publish,
+  replaceNode,
+  span,
+  statusOn,
+} from '../../support/plain-logs.ts';
+
+async function plainLog(cluster: NodeCluster): Promise<PlainLog> {
+  await cluster.openAll();
+  await cluster.makeLeader('a');
+  return { cluster, id: 1, count: 0 };
+}
+
+function clusterWith(settings: Partial<NodeOptions>): NodeCluster {
+  return nodeCluster({ nodes: 6, firstMembers: 3, machine: undefined, settings });
+}
+
+async function checkpoint({ cluster }: PlainLog, nodeId = 'a'): Promise<void> {
+  await cluster.run(50);
+  await cluster.drive(cluster.node(nodeId).checkpoint(1));
+  await cluster.run(50);
+}
+
+async function join(cluster: NodeCluster, nodeId: string, through = 'a'): Promise<void> {
+  const node = await cluster.open(nodeId, { join: [cluster.seat(through).endpoint] });
+  await cluster.drive(node.waitForReady({ timeoutMs: 30_000 }));
+  await cluster.converge();
+}
+
+/** The members change twice among entries that stay, above some that are compacted. */
+async function changedAmongKept(cluster: NodeCluster): Promise<PlainLog> {
+  const log = await plainLog(cluster);
+  await publish(log, 50, { retry: false });
+  await cluster.drive(cluster.node('a').setMembers({ c: 'learner' }));
+  await publish(log, 20, { retry: false });
+  await cluster.drive(cluster.node('a').setMembers({ c: 'voter' }));
+  await publish(log, 20, { retry: false });
+  await checkpoint(log);
+  return log;
+}
+
+for (const retry of [false, true]) {
+  test(`the trailing entries outlast the replacement of all machines, with retry: ${retry} (slow)`, async () => {
+    await using cluster = clusterWith({ trailingEntries: 60 });
+    const log = await plainLog(cluster);
+    await publish(log, 100, { retry });
+    await checkpoint(log);
+    const kept = await numbersFrom(log, 'a');
+    assert.ok(kept.length >= 59 && kept.length < 100, `${kept.length} are kept`);
+    for (const [old, fresh] of ['ad', 'be', 'cf'])
+      await replaceNode(cluster, old ?? '', fresh ?? '');
+    assert.deepEqual(await numbersFrom(log, 'f'), kept);
+  });
+}
+
+test('a write is not repeated by a new member that has got it below its session table (slow)', async () => {
+  await using cluster = clusterWith({ trailingEntries: 30 });
+  const log = await plainLog(cluster);
+  const write = (nodeId: string, idempotencyKey: string) =>
+    cluster.drive(cluster.node(nodeId).replicate(1, 'message', 'x', { idempotencyKey }));
+  const compacted = await write('a', 'compacted');
+  await publish(log, 50);
+  const kept = await write('a', 'kept');
+  await checkpoint(log);
+  await join(cluster, 'd');
+  await cluster.restart('d', { join: [cluster.seat('a').endpoint] });
+  await cluster.makeLeader('d');
+  assert.ok(statusOn(log, 'd').log.firstIndex > compacted.index);
+  assert.equal((await write('d', 'compacted')).index, compacted.index);
+  assert.equal((await write('d', 'kept')).index, kept.index);
+});
+
+for (const restarts of [false, true]) {
+  test(`a new member begins with the members of its first entry${restarts ? ', also after restarts' : ''} (slow)`, async () => {
+    await using cluster = clusterWith({ trailingEntries: 60 });
+    const log = await changedAmongKept(cluster);
+    if (restarts) for (const nodeId of 'abc') await cluster.restart(nodeId);
+    await cluster.makeLeader('a');
+    const voters: number[] = [];
+    await cluster.open('d', {
+      join: [cluster.seat('a').endpoint],
+      listeners: {
+        membershipChanged({ partitionId, confState }) {
+          if (partitionId === 1) voters.push(confState.voters.length);
+        },
+      },
+    });
+    await cluster.until(() => voters.at(-1) === 4, 'it votes');
+    assert.deepEqual(voters.slice(0, 3), [3, 2, 3]);
+    assert.equal(statusOn(log, 'd').log.firstIndex, statusOn(log, 'a').log.firstIndex);
+  });
+}
+
+/** As a store that the last release has written. */
+async function forgetMembers(cluster: NodeCluster): Promise<void> {
+  for (const nodeId of 'abc') {
+    await cluster.close(nodeId);
+    const wal = cluster.seat(nodeId).disk.attach(systemClock);
+    await wal.open();
+    const meta = new Map([[`${metaKeys.earlierMembers}1`, undefined]]);
+    await wal.write({ writes: [], meta, sync: true });
+    await wal.close();
+    await cluster.open(nodeId);
+  }
+  await cluster.makeLeader('a');
+}
+
+const warningsOf = (cluster: NodeCluster, nodeId: string, name: string) =>
+  cluster.seat(nodeId).observed.filter((event) => event.name === name);
+
+test('without a record of the earlier members, a log that never changed them is sent whole (slow)', async () => {
+  await using cluster = clusterWith({ trailingEntries: 60 });
+  const log = await plainLog(cluster);
+  await publish(log, 100);
+  await checkpoint(log);
+  await forgetMembers(cluster);
+  await join(cluster, 'd');
+  assert.equal(statusOn(log, 'd').log.firstIndex, statusOn(log, 'a').log.firstIndex);
+  assert.deepEqual(warningsOf(cluster, 'a', 'entries-not-sent'), []);
+});
+
+test('and one that did is sent from its last change on, with a warning (slow)', async () => {
+  await using cluster = clusterWith({ trailingEntries: 60 });
+  const log = await changedAmongKept(cluster);
+  await forgetMembers(cluster);
+  await join(cluster, 'd');
+  const { firstIndex } = statusOn(log, 'd').log;
+  assert.deepEqual(await numbersFrom(log, 'd', firstIndex), span(70, 90));
+  const [warning] = warningsOf(cluster, 'a', 'entries-not-sent');
+  assert.deepEqual([warning?.level, warning?.fields.throughIndex], ['warn', firstIndex - 1]);
+});
+
+for (const holder of ['a', 'c']) {
+  test(`what a hold on ${holder === 'a' ? 'the leader' : 'a follower'} keeps reaches a new member, and stays for its hold (slow)`, async () => {
+    await using cluster = clusterWith({ trailingEntries: 0, logOnlyCompaction: 'checkpoint' });
+    const log = await plainLog(cluster);
+    const fromIndex = (await publish(log, 30)) + 1;
+    cluster.node(holder).retain(1, fromIndex, 'reader');
+    await publish(log, 70);
+    await checkpoint(log);
+    await join(cluster, 'd');
+    cluster.node('d').retain(1, fromIndex, 'reader');
+    await checkpoint(log);
+    assert.equal(statusOn(log, 'd').log.firstIndex, fromIndex);
+    await cluster.crash(holder);
+    assert.deepEqual(await numbersFrom(log, 'd'), span(30, 100));
+  });
+}
+
+test('a node without a replica, or one that is still joining, refuses a hold', async () => {
+  await using cluster = clusterWith({});
+  await plainLog(cluster);
+  await cluster.drive(cluster.node('a').changeMembership(1, [{ kind: 'remove', nodeId: 'c' }]));
+  await cluster.until(() => !cluster.node('c').status().partitions[1]?.hasReplica, 'it knows');
+  const joining = await cluster.open('d', { join: [cluster.seat('a').endpoint] });
+  for (const node of [cluster.node('c'), joining])
+    assert.throws(() => node.retain(1, 1, 'reader'), {
+      code: 'NO_REPLICA',
+      message: /waitForReady/,
+    });
+});
+
+test('a replica warns if it must skip entries that it was to hold', async () => {
+  await using cluster = clusterWith({ trailingEntries: 0, logOnlyCompaction: 'checkpoint' });
+  const log = await plainLog(cluster);
+  await cluster.converge();
+  cluster.node('c').retain(1, 1, 'reader');
+  cluster.isolate(['c'], 'cut');
+  await publish(log, 20);
+  await checkpoint(log);
+  cluster.network.heal();
+  await cluster.converge();
+  const warnings = warningsOf(cluster, 'c', 'held-entries-missed');
+  assert.deepEqual(
+    warnings.map(({ fields }) => fields.owner),
+    ['reader'],
+  );
+});
