@@ -7,8 +7,8 @@ import type { ClusterOverview } from '../index.ts';
  * `stateMachine` has the empty name.
  */
 export function machinesOf({ partitions }: ClusterOverview): string[] {
-  const names = partitions.flatMap(({ partitionId, machine = '' }) =>
-    partitionId > 0 ? machine : [],
+  const names = partitions.flatMap(({ partitionId, name, machine = '' }) =>
+    partitionId > 0 && name === undefined ? machine : [],
   );
   return [...new Set(names)].sort();
 }

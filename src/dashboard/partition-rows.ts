@@ -7,7 +7,7 @@ import { absentNodes, findingsIn, isServiceAbsent } from './margin.ts';
 import { icon, nodeName } from './parts.ts';
 import { state } from './state.ts';
 import { isViewPartial, type Tone } from './verdict.ts';
-import { formatBytes, formatInteger, pluralize, shortId } from './words.ts';
+import { formatBytes, formatInteger, formatLimits, pluralize, shortId } from './words.ts';
 
 export interface Row extends PartitionOverview {
   readonly tone: Tone;
@@ -60,9 +60,10 @@ export const columns: Readonly<Record<string, Column>> = {
   },
   Replicas: { cell: replicas, sortKey: (row) => row.voters.length, className: 'wide' },
   Size: {
-    cell: ({ stateBytes }) => (stateBytes === undefined ? '–' : formatBytes(stateBytes)),
+    cell: ({ stateBytes, logBytes: bytes = stateBytes }) =>
+      bytes === undefined ? '–' : formatBytes(bytes),
     // An unknown size comes after an empty state.
-    sortKey: ({ stateBytes = -1 }) => -stateBytes,
+    sortKey: ({ stateBytes = -1, logBytes: bytes = stateBytes }) => -bytes,
     isDescending: true,
     className: 'number wide',
   },
@@ -86,7 +87,7 @@ export const columns: Readonly<Record<string, Column>> = {
     className: 'number wide',
   },
   'Since checkpoint': {
-    cell: (row) => (row.keptBy ? formatBytes(row.bytesSinceCheckpoint) : '–'),
+    cell: (row) => row.keptBy && row.name === undefined ? formatBytes(row.bytesSinceCheckpoint) : '–',
     sortKey: (row) => -row.bytesSinceCheckpoint,
     isDescending: true,
     className: 'number widest',
@@ -95,8 +96,8 @@ export const columns: Readonly<Record<string, Column>> = {
 };
 
 /**
- * The filter is the id of a partition or of its leader, or else a part of its machine's name,
- * its state or what keeps its log.
+ * The filter is the id of a partition or of its leader, or else a part of its name or its
+ * machine's, its state or what keeps its log.
  */
 export function rowsOf(
   cluster: ClusterOverview,
@@ -110,7 +111,7 @@ export function rowsOf(
     String(row.partitionId) === searchText ||
     (isNode
       ? row.leader === searchText
-      : `${row.machine ?? ''} ${row.condition} ${retentionReasonOf(row)}`
+      : `${row.name ?? row.machine ?? ''} ${row.condition} ${retentionReasonOf(row)}`
           .toLowerCase()
           .includes(searchText.toLowerCase()));
   return all
@@ -165,7 +166,8 @@ function replicas({ voters, learners, absent, differing }: Row): unknown {
   });
 }
 
-function machineOf({ partitionId, machine = '', machineVersion }: Row): string {
+function machineOf({ partitionId, name, machine = '', machineVersion }: Row): string {
+  if (name !== undefined) return name;
   if (partitionId === 0) return 'system';
   return machineVersion ? `${machine} version ${machineVersion}`.trim() : machine;
 }
@@ -174,6 +176,7 @@ function short(nodeId: string): string {
   return shortId(nodeId, state.cluster?.nodes ?? []);
 }
 
-function retentionReasonOf({ keptBy = '–' }: Row): string {
+function retentionReasonOf({ keptBy = '–', keep }: Row): string {
+  if (keptBy === 'retention' && keep !== undefined) return formatLimits(keep);
   return retentionReasons[keptBy] ?? keptBy;
 }

@@ -2,7 +2,7 @@
 // in `kommander explain`.
 
 import { html, nothing, type TemplateResult } from 'lit-html';
-import type { Explanation, Finding, PartitionExplanation } from '../index.ts';
+import type { Explanation, Finding, PartitionExplanation, PartitionOverview } from '../index.ts';
 import { actionButton } from './action-dialog.ts';
 import { moveLeader, split } from './actions.ts';
 import { addressOf, hrefOf } from './address.ts';
@@ -11,7 +11,7 @@ import { linkOf } from './links.ts';
 import { hrefWith, replaceAddress } from './navigation.ts';
 import { icon, nodeName, notice, prose, proseWithData, table } from './parts.ts';
 import { state } from './state.ts';
-import { capitalized, formatBytes, formatInteger, sentence } from './words.ts';
+import { capitalized, formatBytes, formatInteger, formatLimits, sentence } from './words.ts';
 
 /** Root causes come first; further findings are folded, so that the nodes stay in sight. */
 const unfoldedMax = 3;
@@ -79,8 +79,8 @@ function panel(
 }
 
 function answersView({ partitionId, answers, replicas }: PartitionExplanation): TemplateResult {
-  const { stateBytes } =
-    state.cluster?.partitions.find((each) => each.partitionId === partitionId) ?? {};
+  const row = state.cluster?.partitions.find((each) => each.partitionId === partitionId);
+  const stateBytes = row?.stateBytes;
   const answer = (text: string): unknown => proseWithData(sentence(text, state.cluster?.nodes));
   const rows = replicas.map(
     ({ nodeId, role, stopped, learners, term, lastIndex, commitIndex, lastApplied }) => {
@@ -96,8 +96,19 @@ function answersView({ partitionId, answers, replicas }: PartitionExplanation): 
     <div><h3>Who leads?</h3><p>${answer(answers.leader)}</p></div>
     <div><h3>What do writes wait for?</h3><p>${answer(answers.writes)}</p></div>
     <div><h3>What keeps the log?</h3><p>${answer(answers.log)}</p></div>
+    ${row && namedLogView(row)}
     ${stateBytes === undefined ? nothing : html`<div><h3>How large is its state?</h3><p>About ${formatBytes(stateBytes)}.</p></div>`}
     ${table([['Node', 'Role', 'Term', 'Last entry', 'Committed', 'Applied'], ...rows])}`;
+}
+
+function namedLogView(row: PartitionOverview): TemplateResult | undefined {
+  const { name, keep, firstIndex, logBytes } = row;
+  if (keep === undefined) return undefined;
+  const extent =
+    firstIndex === undefined || logBytes === undefined
+      ? 'No replica has told its size.'
+      : `It has ${formatBytes(logBytes)}, from index ${formatInteger(firstIndex)}.`;
+  return html`<div><h3>Which log is it?</h3><p><code>${name}</code>. Retention: ${formatLimits(keep)}. ${extent}</p></div>`;
 }
 
 function actionsView(

@@ -1,5 +1,7 @@
 // Formats numbers, times and lists for display.
 
+import type { RetentionLimits } from '../index.ts';
+
 const exact = new Intl.NumberFormat('en');
 const rounded = new Intl.NumberFormat('en', { notation: 'compact' });
 const time = new Intl.DateTimeFormat('en-GB', { timeStyle: 'medium' });
@@ -38,6 +40,12 @@ export function formatAge(ms: number): string {
 /** As `formatAge`, but exact for what has taken less than a minute. */
 export function formatDuration(ms: number): string {
   return ms < 60_000 ? formatLatency(Math.max(0, ms)) : formatAge(ms);
+}
+
+/** The limits of a named log. */
+export function formatLimits({ bytes, ms }: RetentionLimits): string {
+  const limits = [bytes && formatBytes(bytes), ms && formatDuration(ms)];
+  return limits.filter(Boolean).join(' or ') || 'no limit';
 }
 
 type Nodes = readonly { readonly nodeId: string }[];

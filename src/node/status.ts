@@ -17,12 +17,13 @@ import {
   leaderNode,
   logKeeper,
   markedBytes,
+  firstFeedIndex,
   oldestKeyAgeMs,
   partitionOf,
   stateBytesOf,
 } from './replica/index.ts';
 import type { NodeStatus, PartitionStatus, StatusOptions } from './shared/index.ts';
-import { badArgument, clusterIdOf, originalIndex } from './shared/index.ts';
+import { badArgument, clusterIdOf } from './shared/index.ts';
 
 /** @throws INVALID_ARGUMENT */
 export function statusOf(layers: Layers, page?: StatusOptions): NodeStatus {
@@ -104,7 +105,7 @@ function partitionStatus(layers: Layers, partition: Partition): PartitionStatus 
     confState: knowsMembers(layers, partition) ? raft.confState : emptyConfState,
     log: {
       entries: raft.log.lastIndex - raft.log.compactedIndex,
-      firstIndex: originalIndex(partition.gaps, raft.log.compactedIndex) + 1,
+      firstIndex: firstFeedIndex(partition),
       ...(partition.namedLog && { bytes: markedBytes(partition.namedLog.marks) }),
       checkpointIndex: partition.checkpoints.index,
       entriesSinceCheckpoint: partition.checkpoints.entries,

@@ -54,6 +54,19 @@ suite('the panel of a partition', { skip: skipWithoutBrowser, timeout: 600_000 }
     assert.equal(await splitCountIn(site.node.partitionOf('', machines.carts)), 1);
   });
 
+  test('shows the name, limits, first index and size of a named log', async () => {
+    const keep = { bytes: 2 ** 30, ms: 604_800_000 };
+    const { partitionId } = await site.node.createPartition({ name: 'shop/orders', keep });
+    await site.node.replicate(partitionId, 'order', new Uint8Array(2_048));
+    await site.visit(['partitions']);
+    await shows(site.page.getByRole('grid'), '1 GiB or 7 days');
+    await picture(site.page, 'named-logs');
+    await site.page.getByLabel('Filter').fill('orders');
+    await site.page.keyboard.press('Enter');
+    await shows(site.dialog, 'shop/orders. Retention: 1 GiB or 7 days. It has 2 KiB, from index 1.');
+    await picture(site.page, 'named-log');
+  });
+
   test('names the service in which it has searched a key, and offers the others', async () => {
     const key = 'a`b`';
     await site.visit(['partitions']);

@@ -9,6 +9,7 @@ import type { BalanceJson, PartitionsJson } from '../../http/operators/json/part
 import { type Hashes, hashOfKey } from '../../index.ts';
 import { callRoute, fetchPartitions } from '../remote/requests.ts';
 import { type Target, targetAt } from '../remote/target.ts';
+import type { Wire } from '../remote/wire.ts';
 import type { Cluster } from './cluster.ts';
 import { join, timeOf } from './growth.ts';
 import type { Load } from './load.ts';
@@ -37,7 +38,7 @@ interface SplitContext {
 }
 
 /** A partition that owns a range of key hashes. */
-type Owner = PartitionsJson['partitions'][number] & Hashes;
+type Owner = Wire<PartitionsJson>['partitions'][number] & Hashes;
 
 /** @throws Error a change was refused, or the cluster did not become balanced */
 export async function splitAndSpread(run: SplitContext): Promise<void> {

@@ -13,6 +13,7 @@ import { hashEnd } from '../../server/keys/store/command.ts';
 import type { Wire } from '../remote/wire.ts';
 import { alignedLines, linesText } from '../terminal/table.ts';
 import { notRunningLine, stepsTable } from './members.ts';
+import { limitsText, logLines } from './named-logs.ts';
 
 /**
  * In the order of the hashes, so that neighbours stand together. `remarks` are lines below the
@@ -43,13 +44,13 @@ export function partitionsTable(
     )
     .map((each) => [
       `${each.partition}`,
-      ...(each.machine === undefined || hasServices
+      ...(each.name === undefined && (each.machine === undefined || hasServices)
         ? [
             hashesText(each),
             hasServices ? (each.machine ?? '-') : `${each.keys ?? '?'}`,
             `${each.bytes ?? '?'}`,
           ]
-        : [`(${each.machine})`, '-', '-']),
+        : [`(${each.machine ?? 'log'})`, '-', '-']),
       each.leader ?? '?',
       listText(each.voters),
       listText(each.learners),
@@ -58,6 +59,7 @@ export function partitionsTable(
     ]);
   return linesText([
     ...alignedLines([columns, ...rows]),
+    ...logLines(partitions, '?'),
     ...changes.map(rangeChangeLine),
     ...remarks,
     ...caveats,
@@ -83,6 +85,9 @@ export function changeText(
 ): string {
   if (kind === 'remove') return `partition ${partition} is removed, with its data\n`;
   const lines = partitions.map((each) => {
+    // A log that exists is found again, and may have moved since.
+    if (each.name !== undefined)
+      return `the log ${each.name} is partition ${each.partition}, and keeps ${limitsText(each.keep ?? {})}`;
     const isNew = kind !== 'merge' && each.partition === partition;
     const owned = each.range ? `hashes ${hashesText(each)}` : 'no keys';
     return `${isNew ? 'new ' : ''}partition ${each.partition} owns ${owned}, on ${listText(voters)}`;

@@ -6,6 +6,7 @@ import type { Wire } from '../remote/wire.ts';
 import { memoryLines } from '../terminal/memory-text.ts';
 import { alignedLines, linesText } from '../terminal/table.ts';
 import { backupLines } from './backup.ts';
+import { logLines } from './named-logs.ts';
 
 export function statusTable(status: Wire<StatusJson>): string {
   const hasSizes = status.partitions.some(({ stateBytes }) => typeof stateBytes === 'number');
@@ -45,6 +46,10 @@ export function statusTable(status: Wire<StatusJson>): string {
     ({ node, endpoint, reachable, phase = 'member' }) =>
       `${node}=${endpoint ?? '?'}${phase === 'member' ? '' : ` (${phase})`}${reachable ? '' : ' (unreachable)'}`,
   );
+  const logs = status.partitions.map((each) => ({
+    ...each,
+    ...(each.hasReplica !== false && each.log),
+  }));
   const stopped = status.partitions.filter(({ stopped: why }) => typeof why === 'string');
   return linesText([
     `node ${status.node} is ${status.state}, cluster ${status.clusterId}`,
@@ -59,6 +64,7 @@ export function statusTable(status: Wire<StatusJson>): string {
     ...backupLines(status.backup),
     // The partitions of a refused node are those with which the cluster was formed.
     ...(status.state === 'refused' ? [] : alignedLines([columns, ...rows])),
+    ...logLines(logs, '-'),
     ...stopped.map(({ partition, stopped: why }) => `partition ${partition} stopped: ${why}`),
     ...(typeof status.nextPartition === 'number'
       ? [`more partitions follow: --from ${status.nextPartition}`]

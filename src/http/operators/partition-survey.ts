@@ -1,6 +1,6 @@
-// Finds out the members of partitions, also of those that this node does not hold. This survey (a
-// best-effort query of the partitions' leaders) is for operators and must work without a quorum, so
-// it leaves out the partitions that do not answer in time.
+// Finds out the members of partitions and the sizes of named logs, also of those that this node does
+// not hold. This survey (a best-effort query of other nodes) is for operators and must work without
+// a quorum, so it leaves out the partitions that do not answer in time.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { isKommanderError } from '../../base/errors.ts';
@@ -62,6 +62,26 @@ export async function surveyMembers(
       confirmed.has(partitionId) ? [] : partitionId,
     ),
   };
+}
+
+interface LogExtent {
+  readonly firstIndex: number | undefined;
+  readonly bytes: number | undefined;
+}
+
+/** The named logs of a status. The other nodes are asked only if this one lacks a replica. */
+export async function surveyLogs(
+  node: KommanderNode,
+  { state, partitions }: NodeStatus,
+): Promise<ReadonlyMap<PartitionId, LogExtent>> {
+  const logs = partitions.filter(({ name }) => name !== undefined);
+  const extents = new Map<PartitionId, LogExtent>();
+  if (state === 'running' && logs.some(({ hasReplica }) => !hasReplica))
+    for (const { partitionId, firstIndex, logBytes } of (await node.overview()).partitions)
+      extents.set(partitionId, { firstIndex, bytes: logBytes });
+  for (const { partitionId, hasReplica, log } of logs)
+    if (hasReplica) extents.set(partitionId, { firstIndex: log.firstIndex, bytes: log.bytes });
+  return extents;
 }
 
 /**

@@ -2,7 +2,8 @@
 // body; the node checks its values.
 
 import * as v from 'valibot';
-import { invalidArgument } from '../../base/errors.ts';
+import { invalidArgument, isKommanderError } from '../../base/errors.ts';
+import { checkedLimits } from '../../cluster/named-logs.ts';
 import { type HttpAnswer, jsonAnswer, parseQuery, type RouteContext } from '../../net/index.ts';
 import type { BalanceStep } from '../../node/shared/api/balance.ts';
 import type { PartitionChange, PartitionInfo } from '../../node/shared/api/map.ts';
@@ -15,13 +16,16 @@ import type {
   PartitionJson,
   PartitionsJson,
   PlacementJson,
+  RetentionJson,
 } from './json/partitions.ts';
 import { withheld } from './limited-views.ts';
 import { stepsJson } from './node.ts';
-import { optionsOf, someFlag, someNumber } from './options.ts';
-import { surveyMembers } from './partition-survey.ts';
+import { optionsOf, someFlag, someNumber, someText } from './options.ts';
+import { surveyLogs, surveyMembers } from './partition-survey.ts';
 import { pageOf } from './status.ts';
 
+/** `checkedLimits` has the rules, and says what is wrong. */
+const anyLimits = v.exactOptional(v.unknown());
 const changeFields = { plan: someFlag, timeoutMs: someNumber };
 const placementFields = {
   replicationFactor: someNumber,
@@ -41,9 +45,10 @@ export async function getPartitions(served: Served, context: RouteContext): Prom
   const keyPartitions =
     state === 'running' ? page.filter(({ machine, name }) => (machine ?? name) === undefined) : [];
   const ids = keyPartitions.map(({ partitionId }) => partitionId);
-  const [{ members }, sizes] = await Promise.all([
+  const [{ members }, sizes, extents] = await Promise.all([
     surveyMembers(node, status, context.signal),
     keyCounts?.survey(ids, context.signal),
+    surveyLogs(node, status),
   ]);
   const known = new Set(node.partitionIds());
   const localStateBytes = new Map(
@@ -65,6 +70,7 @@ export async function getPartitions(served: Served, context: RouteContext): Prom
         learners: partitionMembers?.learners,
         keys: sizes?.get(id)?.keyCount,
         bytes: isOfService ? localStateBytes.get(id) : sizes?.get(id)?.stateBytes,
+        ...(info.name !== undefined && { firstIndex: undefined, ...extents.get(id) }),
       };
     }),
     changes: changes.map(({ kind, sourceId: source, targetId: target, phase }) => ({
@@ -81,10 +87,33 @@ export async function getPartitions(served: Served, context: RouteContext): Prom
 }
 
 export async function createPartition(served: Served, context: RouteContext): Promise<HttpAnswer> {
-  return changeAnswer(
-    served,
-    await served.node.createPartition(await optionsOf(context, placementFields)),
+  const fields = { name: someText, keep: anyLimits, ...placementFields };
+  const { keep, ...options } = await optionsOf(context, fields);
+  const change = await withOptionsOfBody(() =>
+    served.node.createPartition({ ...options, ...(keep !== undefined && { keep: checkedLimits(keep) }) }),
   );
+  return changeAnswer(served, change);
+}
+
+export async function setRetention({ node }: Served, context: RouteContext): Promise<HttpAnswer> {
+  const partition = Number(context.captured);
+  const fields = { keep: anyLimits, timeoutMs: someNumber };
+  const { keep: given, ...options } = await optionsOf(context, fields);
+  return await withOptionsOfBody(async () => {
+    const keep = checkedLimits(given);
+    await node.setRetention(partition, keep, options);
+    return jsonAnswer(200, { partition, keep } satisfies RetentionJson);
+  });
+}
+
+/** Over HTTP, INVALID_OPTION blames the server's own options. These come from the caller. */
+async function withOptionsOfBody<Result>(change: () => Promise<Result>): Promise<Result> {
+  try {
+    return await change();
+  } catch (error) {
+    if (!isKommanderError(error, 'INVALID_OPTION')) throw error;
+    throw invalidArgument(error.details.option, error.message);
+  }
 }
 
 export async function removePartition(served: Served, context: RouteContext): Promise<HttpAnswer> {

@@ -26,6 +26,8 @@ export function getStatus(served: Attached, context: HttpContext): HttpAnswer {
   const status = served.node.status(pageOf(context, Number.MAX_SAFE_INTEGER));
   const { partitions, endpoint, nodeId, clusterId, incarnation, state, ...rest } =
     context.caller.access === 'full' ? status : limitedStatus(status);
+  // The name of a log may tell of another tenant, whose keys a token with prefixes cannot list.
+  const showsLogNames = typeof context.caller.access === 'string';
   return jsonAnswer(200, {
     node: nodeId,
     clusterId,
@@ -43,6 +45,7 @@ export function getStatus(served: Attached, context: HttpContext): HttpAnswer {
     partitions: partitions.map((each) => ({
       partition: each.partitionId,
       ...(each.machine !== undefined && { machine: each.machine }),
+      ...(showsLogNames && each.name !== undefined && { name: each.name, keep: each.keep }),
       role: each.role,
       term: each.term,
       leader: each.hasReplica ? each.leader : undefined,

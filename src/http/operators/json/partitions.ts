@@ -7,6 +7,7 @@ import type {
   KeyRouting,
   PartitionChange,
   RangeChange,
+  RetentionLimits,
 } from '../../../node/shared/api/map.ts';
 import type { MemoryStatus } from '../../../node/shared/api/memory.ts';
 import type { StepsJson } from './members.ts';
@@ -18,6 +19,9 @@ export interface PartitionJson {
   readonly partition: number;
   /** Its name in the option `machines`. A key-value server shows the recipes without a range. */
   readonly machine?: string;
+  /** The name and the limits of a named log. */
+  readonly name?: string;
+  readonly keep?: RetentionLimits;
   readonly range: Hashes | Absent;
   readonly rangeVersion: number;
   readonly replicationFactor: number | Absent;
@@ -34,6 +38,8 @@ export interface PartitionsJson {
     readonly learners: readonly string[] | Absent;
     readonly keys: number | Absent;
     readonly bytes: number | Absent;
+    /** Only of a named log. */
+    readonly firstIndex?: number | Absent;
   })[];
   readonly changes: readonly (Pick<RangeChange, 'kind' | 'phase'> & {
     readonly source: number;
@@ -62,6 +68,12 @@ export interface PlacementJson {
   /** The nodes that have the partition's labels and are not leaving. */
   readonly candidates: readonly string[];
   readonly balancer: BalanceReport['state'];
+}
+
+/** `POST /v1/partitions/{p}/retention` */
+export interface RetentionJson {
+  readonly partition: number;
+  readonly keep: RetentionLimits;
 }
 
 export type MoveJson = Omit<BalanceStep, 'partitionId'> & { readonly partition: number };

@@ -1,6 +1,7 @@
 // The answer of `GET /v1/status`, as far as the commands and the demo read it.
 
 import type { BackupStatus } from '../../../node/shared/api/backup.ts';
+import type { RetentionLimits } from '../../../node/shared/api/map.ts';
 import type { MemoryStatus } from '../../../node/shared/api/memory.ts';
 
 export interface StatusJson {
@@ -16,6 +17,10 @@ export interface StatusJson {
   readonly partitions: readonly {
     readonly partition: number;
     readonly machine?: string;
+    /** The name and the limits of a named log. */
+    readonly name?: string;
+    readonly keep?: RetentionLimits;
+    readonly log?: { readonly firstIndex?: number; readonly bytes?: number };
     readonly role: string;
     readonly term: number;
     readonly leader: string | null;

@@ -5,12 +5,12 @@
 
 import { invalidArgument } from '../../../base/errors.ts';
 import { hashEnd, hashOfKey, partitionOfHash } from '../../../cluster/hash-ranges.ts';
-import { machineField, partitionsOfSpace } from '../../../cluster/partition-map.ts';
+import { logFields, machineField, partitionsOfSpace } from '../../../cluster/partition-map.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { shownMember } from '../../control/index.ts';
 import { readPeerClocks } from '../../peers/index.ts';
-import { checkedKey, partitionOf } from '../../replica/index.ts';
+import { checkedKey, type LogExtent, partitionOf } from '../../replica/index.ts';
 import type {
   DiagnosisMethods,
   ExplainOptions,
@@ -24,6 +24,7 @@ import { badArgument, checkOpen, clusterIdOf, spaceOfName } from '../../shared/i
 import type { Api } from '../state/context.ts';
 import { explainPartition } from './answers.ts';
 import { bestReplica, type Facts, lagOf, leaderAmong } from './facts.ts';
+import { largestExtents } from './log-extents.ts';
 import { collectFacts, ownFacts } from './member-facts.ts';
 import { findingsAbout, findingsOf, uncappedFindingsOf, withPartitionIdsCapped } from './rules.ts';
 import { serviceRows } from './service-rows.ts';
@@ -60,7 +61,7 @@ export function diagnosisMethods(api: Api): DiagnosisMethods {
       };
     },
     async overview() {
-      const facts = await collect();
+      const [facts, extents] = await Promise.all([collect(), largestExtents(api)]);
       const versions = versionsById(facts);
       // A node that its peers refuse has only the partition map with which the cluster was formed.
       const partitions = facts.ownReport.state === 'refused' ? [] : [...facts.partitions];
@@ -77,6 +78,8 @@ export function diagnosisMethods(api: Api): DiagnosisMethods {
         partitions: partitions.map(([id, replicas]) => ({
           ...partitionRow(id, replicas),
           ...machineField(api.cluster.map, id),
+          ...logFields(api.cluster.map, id),
+          ...extentFields(extents.get(id)),
           ...(versions.has(id) && { machineVersion: versions.get(id) }),
           ...(findingIndexesOf.has(id) && { findingIndexes: findingIndexesOf.get(id) }),
           stateBytes: facts.stateSizes?.get(id),
@@ -143,6 +146,10 @@ function nodeRows(api: Api, { ownReport, reports, missingReports }: Facts): Node
       silentMs: connection?.silentMs ?? 0,
     };
   });
+}
+
+function extentFields(extent: LogExtent | undefined): Partial<PartitionOverview> {
+  return extent === undefined ? {} : { firstIndex: extent.firstIndex, logBytes: extent.bytes };
 }
 
 function partitionRow(

@@ -29,6 +29,7 @@ import type { Api } from '../state/context.ts';
 import { certificatesTopic, chainTopic } from './certificate-report.ts';
 import { founderTopic } from './founder-rules.ts';
 import { incidentsTopic } from './incidents.ts';
+import { extentsTopic } from './log-extents.ts';
 import { nodeReport } from './node-report.ts';
 import { notesTopic } from './notes.ts';
 import { overloadTopic } from './overload-rules.ts';
@@ -170,6 +171,7 @@ export const diagnosisTopics: readonly Topic<unknown, unknown, Api>[] = [
   overloadTopic,
   registryTopic,
   runtimeTopic,
+  extentsTopic,
 ];
 
 export function replicaReports(

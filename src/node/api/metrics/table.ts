@@ -1,6 +1,6 @@
 // The one table of metrics. OpenTelemetry, `GET /metrics` and docs/reference/metrics.md are made
-// from it. The values of a label come from a closed list, or name members, machines, commands or
-// consumers: never a key, and a partition only in the one series of the largest states.
+// from it. The values of a label come from a closed list, or name members, machines, commands,
+// consumers or logs: never a key, and a partition only in the one series of the largest states.
 
 import type { ErrorCode } from '../../../base/errors.ts';
 import { troubledReplicas } from '../../replica/index.ts';
@@ -11,6 +11,7 @@ import { delayMsOf } from '../diagnosis/service-rules.ts';
 import type { Api } from '../state/context.ts';
 import { consumerSeries } from './consumer-series.ts';
 import { healthRows } from './health-rows.ts';
+import { logRows } from './log-rows.ts';
 import type { ReplicaTotals } from './replica-totals.ts';
 import { type Described, findingsRow, type MeasuredRow, type Series } from './rows.ts';
 import { callSeries, serviceSeries } from './service-series.ts';
@@ -211,6 +212,7 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     labels: ['kept_by'],
     measure: ({ totals }) => labelled([...totals.logEntries]),
   },
+  ...logRows,
   {
     name: 'kommander.log.written',
     kind: 'counter',

@@ -52,8 +52,10 @@ test('the marks of the largest and longest log are few, and their bytes are too'
   const steps = markStepsOf({ bytes: 1, ms: 1 });
   let [index, timestamp] = [0, 0];
   // Steps that shrink towards the end leave the most marks, first by time and then by size.
-  for (let step = 2 ** 48; step >= 1; step *= 0.95)
-    addEntry(marks, steps, ++index, 1, (timestamp += Math.floor(step)));
+  for (let step = 2 ** 48; step >= 1; step *= 0.95) {
+    timestamp += Math.floor(step);
+    addEntry(marks, steps, ++index, 1, timestamp);
+  }
   for (let step = 2 ** 48; step >= 1; step *= 0.95)
     addEntry(marks, steps, ++index, Math.floor(step), timestamp);
   const closed = closedMarks(marks);

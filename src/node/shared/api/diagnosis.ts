@@ -4,6 +4,7 @@
 import type { Endpoint, NodeId } from '../../../ports/transport.ts';
 import type { DiskSpace, PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex, Role, Term } from '../../../raft/types.ts';
+import type { RetentionLimits } from './map.ts';
 import type { BackupStatus } from './backup.ts';
 import type { FindingCause } from './causes.ts';
 import type { Verdict } from './comparison.ts';
@@ -170,6 +171,12 @@ export interface PartitionOverview
   > {
   /** Its name in the option `machines`; absent if it has none. */
   readonly machine?: string;
+  /** The name and the limits of a named log; absent for other partitions. */
+  readonly name?: string;
+  readonly keep?: RetentionLimits;
+  /** For a named log: where its largest replica begins, and its size. Absent if none answers. */
+  readonly firstIndex?: LogIndex;
+  readonly logBytes?: number;
   /** During a membership change, the former voters. A majority of them is needed too. */
   readonly votersOutgoing?: readonly NodeId[];
   /** The indexes in `findings` of those that affect it, also beyond their first 100 partitions. */
