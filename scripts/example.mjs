@@ -13,6 +13,7 @@ const kommander = path.join(root, 'dist/server/main.js');
 const examples = {
   'replicated-log': () => start('examples/replicated-log.ts'),
   'sharded-store': () => start('examples/sharded-store/main.ts'),
+  broker: () => start('examples/broker/main.ts', ['a', 'b', 'c']),
   blog: startBlog,
   'next-app': startNextApp,
   booking: () => start('examples/booking.ts', ['a 7131', 'b 7132', 'c 7133']),

@@ -1,6 +1,6 @@
 // Tells where the named logs begin and how large they are, on this node or in the whole cluster.
 
-import { list, nothing, record, whole } from '../../../base/codec.ts';
+import { extensible, list, nothing, whole } from '../../../base/codec.ts';
 import { namedLogsMax } from '../../../cluster/named-logs.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { otherMembers, type Topic, tryInquire } from '../../peers/index.ts';
@@ -12,7 +12,10 @@ export const extentsTopic: Topic<void, readonly LogExtent[], Api> = {
   callLimit: 'diagnosis',
   request: nothing,
   response: list(
-    record<LogExtent>({ partitionId: whole, firstIndex: whole, bytes: whole }),
+    extensible<LogExtent>(
+      { partitionId: whole, firstIndex: whole, bytes: whole },
+      { partitionId: 0, firstIndex: 1, bytes: 0 },
+    ),
     namedLogsMax,
   ),
   isReadOnly: true,

@@ -1,7 +1,7 @@
 // Tells where a partition's log begins and ends now, for a feed that is to begin there. This node's
 // replica answers if it can, and otherwise the leader.
 
-import { record, whole } from '../../../base/codec.ts';
+import { extensible, whole } from '../../../base/codec.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { type Topic, throwWithoutEffect } from '../../peers/index.ts';
@@ -46,6 +46,9 @@ export const boundsTopic: Topic<PartitionId, LogBounds, Replicas> = {
   name: 'log-bounds',
   isReadOnly: true,
   request: whole,
-  response: record<LogBounds>({ firstIndex: whole, lastIndex: whole }),
+  response: extensible<LogBounds>(
+    { firstIndex: whole, lastIndex: whole },
+    { firstIndex: 1, lastIndex: 0 },
+  ),
   answer: (replicas, id) => boundsHere(replicas, ledPartition(replicas, id), limitsIn(replicas)),
 };
