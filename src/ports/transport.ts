@@ -186,6 +186,8 @@ export interface GenesisItem {
   readonly hasServices?: boolean | undefined;
   /** The sender's option of this name. */
   readonly electionPriority?: number | undefined;
+  /** The `frameBytesMax` of the sender's transport, if it has one. */
+  readonly frameBytesMax?: number | undefined;
 }
 
 /** A request that concerns the receiver as a node (node/peer-calls). */

@@ -214,6 +214,7 @@ export const items: { readonly [Kind in FrameItem['kind']]: fc.Arbitrary<FrameIt
     clusterLevel: fc.option(number, { nil: undefined }),
     holdGeneration: fc.option(number, { nil: undefined }),
     hasLedger: fc.constantFrom(true, undefined),
+    frameBytesMax: fc.option(number, { nil: undefined }),
     electionPriority: fc.constantFrom(0, 3, undefined),
     hasServices: fc.constantFrom(true, undefined),
     wantsAnswer: fc.constantFrom(true, undefined),

@@ -96,6 +96,7 @@ export function decodeItem(bytes: Uint8Array): FrameItem | undefined {
         hasLedger: genesis.hasLedger,
         hasServices: genesis.hasServices,
         electionPriority: genesis.electionPriority,
+        frameBytesMax: genesis.frameBytesMax,
       };
     }
     case 'call':

@@ -177,6 +177,7 @@ const exampleItems: { readonly [Kind in keyof typeof itemRoutes]: FrameItem } = 
     hasLedger: true,
     hasServices: true,
     electionPriority: 0,
+    frameBytesMax: 4_456_448,
   },
   call: { kind: 'call', requestId: 72, topic: 'snapshot', bytes: Uint8Array.of(1) },
   callResponse: {

@@ -169,6 +169,7 @@ const sampleOtherItems: { readonly [Kind in Exclude<FrameItem['kind'], 'raft'>]:
     hasLedger: true,
     hasServices: true,
     electionPriority: 0,
+    frameBytesMax: 4_456_448,
   },
   call: { kind: 'call', requestId: 10, topic: 'snapshot', bytes: Uint8Array.of(4) },
   callResponse: {
