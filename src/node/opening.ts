@@ -15,7 +15,7 @@ import { nodeCalls } from './calls.ts';
 import { storeStops } from './closing.ts';
 import { checkJoinOption, firstStateOf, listenForFormerCluster } from './control/index.ts';
 import type { Layers } from './layers.ts';
-import { ownReplicaId } from './peers/index.ts';
+import { frameOverheadBytes, ownReplicaId } from './peers/index.ts';
 import { attachLayers, enterCluster, newPresence } from './presence.ts';
 import { restoreMachines } from './replays.ts';
 import type { CoreTrace } from './replica/index.ts';
@@ -166,21 +166,15 @@ async function closeAll(opened: readonly Closable[]): Promise<void> {
   await Promise.allSettled(opened.map(async (part) => part.close()));
 }
 
-/**
- * Space in a frame for everything but the data: types, timestamps, lengths and the frame's own
- * fields.
- */
-const frameOverheadBytes = 65_536;
-
 /** Checks that an append fits into a frame. Otherwise it would be dropped on every attempt. */
 function checkFrames(settings: NodeSettings, frameBytesMax: number | undefined): void {
   if (frameBytesMax === undefined) return;
   for (const option of ['entryBytesMax', 'appendBytesMax'] as const) {
-    if (settings[option] + frameOverheadBytes <= frameBytesMax) continue;
-    const limitBytes = frameBytesMax - frameOverheadBytes;
+    const neededBytes = settings[option] + frameOverheadBytes;
+    if (neededBytes <= frameBytesMax) continue;
     throw invalidOption(
       option,
-      `is ${settings[option]}; the limit of this transport is ${limitBytes}`,
+      `is ${settings[option]}, which needs a transport with a frameBytesMax of at least ${neededBytes}, but this one has ${frameBytesMax}; raise frameBytesMax on all nodes first`,
     );
   }
 }

@@ -2,13 +2,20 @@
 // that the leader could have sent itself, so the receiver needs no rule for it. None lowers a
 // commit index: whoever stores a membership change must know that the one before is committed.
 
-import { assert } from '../base/assert.ts';
+import { assert, must } from '../base/assert.ts';
 import type { RaftState } from './state.ts';
 import { type AppendEntries, type InstallSnapshot, Role } from './types.ts';
 
 /** An append with only its first entries. A follower commits no further than an append reaches. */
 export function shortenedAppend(message: AppendEntries, entryCount: number): AppendEntries {
   return { ...message, entries: message.entries.slice(0, entryCount) };
+}
+
+/** An append without its first entries, to be sent after the `shortenedAppend` that has them. */
+export function restOfAppend(message: AppendEntries, entryCount: number): AppendEntries {
+  const { index, term } = must(message.entries[entryCount - 1], 'an entry precedes the rest');
+  const entries = message.entries.slice(entryCount);
+  return { ...message, prevLogIndex: index, prevLogTerm: term, entries };
 }
 
 /** Whether `next` begins where the other append ends, in the same term. */

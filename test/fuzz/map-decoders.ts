@@ -237,6 +237,17 @@ export const mapDecoders: readonly Decoder[] = [
     {
       sharingIds: [1, 300],
       stranded: [{ partitionId: 2, machine: 'm', index: 9, tables: [{ table: 't', count: 300 }] }],
+      neededFrameBytes: 300,
+      smallFrames: [{ nodeId: 'b', frameBytesMax: 200 }],
+      unsendable: [
+        {
+          partitionId: 2,
+          index: 9,
+          bytes: 300,
+          follower: 'b',
+          limit: { nodeId: 'b', frameBytesMax: 200 },
+        },
+      ],
     },
   ]),
   described('stranded-request', strandedTopic.request, [{ partitionId: 2, waitedMs: 300 }]),

@@ -5,6 +5,7 @@ import { type ErrorCode, isKommanderError, KommanderError } from '../../base/err
 import { type CallItem, Lane, type NodeId } from '../../ports/transport.ts';
 import { peerUnavailableError, unknownCallReason } from './calls.ts';
 import type { Peers } from './context.ts';
+import { exceededFrameLimit, tooManyBytesText } from './frame-limits.ts';
 
 /** Errors that are not passed on, because the caller would think that its own node has stopped. */
 const localStopErrors: ReadonlySet<ErrorCode> = new Set([
@@ -33,7 +34,7 @@ export async function handleCall(peers: Peers, from: NodeId, item: CallItem): Pr
     const stop = topic.isLong && new AbortController();
     if (stop) peers.longAnswers.set(key, stop);
     const response = await topic.answer(request, from, stop?.signal);
-    bytes = sendable(peers, encode(topic.response, response));
+    bytes = sendable(peers, from, encode(topic.response, response));
   } catch (error) {
     failure = forCaller(nodeId, error);
     if (!isKommanderError(error))
@@ -51,17 +52,15 @@ export async function handleCall(peers: Peers, from: NodeId, item: CallItem): Pr
   peers.scheduleFlush();
 }
 
-/** Space in a frame for the other fields of a response. */
-const overheadBytes = 1_024;
-
 /**
- * Refuses a response that is too large for a frame: the transport would drop it, and the caller
- * would wait in vain.
+ * Refuses a response that is too large for a frame: it would not arrive, and the caller would wait
+ * in vain.
  * @throws REQUEST_REFUSED
  */
-function sendable({ transport }: Peers, bytes: Uint8Array): Uint8Array {
-  if (bytes.byteLength + overheadBytes <= (transport.frameBytesMax ?? Infinity)) return bytes;
-  const reason = `its result has ${bytes.byteLength} bytes, too many for a frame`;
+function sendable(peers: Peers, caller: NodeId, bytes: Uint8Array): Uint8Array {
+  const limit = exceededFrameLimit(peers, caller, bytes.byteLength);
+  if (limit === undefined) return bytes;
+  const reason = `its result ${tooManyBytesText(bytes.byteLength, limit)}`;
   throw new KommanderError(
     `the request was carried out, but ${reason}; ask a node with a replica, or raise frameBytesMax`,
     { code: 'REQUEST_REFUSED', details: { reason }, mayHaveCommitted: true },

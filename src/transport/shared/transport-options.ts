@@ -28,8 +28,8 @@ export interface NetworkTransportOptions {
    */
   readonly authenticate?: Authenticate;
   /**
-   * Bytes of one frame; the same on every node. The node's `appendBytesMax` and `entryBytesMax`
-   * must fit, with a few bytes per entry. Range: 64 KiB to 64 MiB. Default: 4,352 KiB.
+   * Bytes of one frame. It must be 64 KiB more than the `appendBytesMax` and `entryBytesMax` of
+   * every node. Range: 64 KiB to 64 MiB. Default: 4,352 KiB.
    */
   readonly frameBytesMax?: number;
   /**

@@ -11,8 +11,8 @@ import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import type { Incident, SlowStatement } from '../../../services/incidents.ts';
 import type { Troubles } from '../../../services/service/answer-query.ts';
-import type { AddressProblem } from '../../peers/index.ts';
-import type { Overload, Unreached } from '../../replica/index.ts';
+import type { AddressProblem, FrameLimit } from '../../peers/index.ts';
+import type { Overload, Unreached, UnsendableEntry } from '../../replica/index.ts';
 import type {
   MachineVersions,
   NodeOverview,
@@ -109,6 +109,12 @@ export interface NodeNotes {
   /** Only release 0.12.0 fills and reads this, but it has its place on the wire. */
   readonly sharingIds: readonly PartitionId[];
   readonly stranded: readonly StrandedReport[];
+  /** The `frameBytesMax` that the node's `entryBytesMax` and `appendBytesMax` need. */
+  readonly neededFrameBytes: number;
+  /** The peers that have told a smaller limit. */
+  readonly smallFrames: readonly FrameLimit[];
+  /** The entries that the node, as their leader, cannot send. */
+  readonly unsendable: readonly UnsendableEntry[];
 }
 
 /** The rows of a replica whose keys belong to other partitions. */

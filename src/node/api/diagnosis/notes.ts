@@ -2,13 +2,17 @@
 // one can grow: add the next fact as its last field.
 
 import { extensible, list, nothing, record, text, whole } from '../../../base/codec.ts';
+import { memberCountMax } from '../../../base/node-limits.ts';
 import { waitAtMost } from '../../../base/wait-unless.ts';
 import { partitionCountMax } from '../../../cluster/hash-ranges.ts';
-import { inquiryTimeoutMs, type Topic } from '../../peers/index.ts';
-import { reviewStranded, strandedRowsCodec } from '../../replica/index.ts';
+import { type FrameLimit, inquiryTimeoutMs, type Topic } from '../../peers/index.ts';
+import { reviewStranded, strandedRowsCodec, type UnsendableEntry } from '../../replica/index.ts';
 import type { Api } from '../state/context.ts';
 import type { NodeNotes, StrandedReport } from './facts.ts';
+import { frameNotes, unsendableReportsMax } from './frame-rules.ts';
 import { strandedReports, strandedReportsMax } from './stranded-rules.ts';
+
+const frameLimit = record<FrameLimit>({ nodeId: text, frameBytesMax: whole });
 
 export const notesTopic: Topic<void, NodeNotes, Api> = {
   name: 'diagnosis.notes',
@@ -26,8 +30,20 @@ export const notesTopic: Topic<void, NodeNotes, Api> = {
         }),
         strandedReportsMax,
       ),
+      neededFrameBytes: whole,
+      smallFrames: list(frameLimit, memberCountMax),
+      unsendable: list(
+        record<UnsendableEntry>({
+          partitionId: whole,
+          index: whole,
+          bytes: whole,
+          follower: text,
+          limit: frameLimit,
+        }),
+        unsendableReportsMax,
+      ),
     },
-    { sharingIds: [], stranded: [] },
+    { sharingIds: [], stranded: [], neededFrameBytes: 0, smallFrames: [], unsendable: [] },
   ),
   isReadOnly: true,
   answer: freshNotes,
@@ -43,5 +59,5 @@ export async function freshNotes(api: Api): Promise<NodeNotes> {
 }
 
 export function nodeNotes(api: Api): NodeNotes {
-  return { sharingIds: [], stranded: strandedReports(api) };
+  return { sharingIds: [], stranded: strandedReports(api), ...frameNotes(api) };
 }

@@ -46,7 +46,11 @@ const causesOfIsolation: readonly FindingCause[] = [
   'certificate-expired',
   'certificate-refused',
 ];
-const causesOfDelay: readonly FindingCause[] = ['disk-slow', 'event-loop-blocked'];
+const causesOfDelay: readonly FindingCause[] = [
+  'entry-unsendable',
+  'disk-slow',
+  'event-loop-blocked',
+];
 
 /** @param roots the root causes that were found on the nodes, in the order of the causes */
 export function partitionFindings(facts: Facts, roots: readonly Finding[]): Finding[] {

@@ -15,6 +15,7 @@ import { clockFindings } from './clock-rules.ts';
 import { contactFindings, unreachedFindings } from './contact-rules.ts';
 import { type Absence, bestReplica, type Facts, votersOf } from './facts.ts';
 import { founderFindings } from './founder-rules.ts';
+import { smallFrameFindings, unsendableFindings } from './frame-rules.ts';
 import { hostFindings } from './host-rules.ts';
 import { incidentFindings } from './incident-rules.ts';
 import {
@@ -58,6 +59,7 @@ export function uncappedFindingsOf(facts: Facts): Finding[] {
   const roots = ordered([
     ...contacts,
     ...unreachedFindings(facts),
+    ...unsendableFindings(facts),
     ...reports.flatMap((report) => nodeFindings(report, facts.stores?.get(report.nodeId))),
     ...certificateFindings(facts),
     ...registryFindings(facts),
@@ -86,6 +88,7 @@ export function uncappedFindingsOf(facts: Facts): Finding[] {
     ...hostFindings(facts),
     ...founderFindings(facts),
     ...differingOptionFindings(facts),
+    ...smallFrameFindings(facts),
     ...backupFindings(facts),
     ...ownReport.removals.map(({ nodeId, agoMs }) =>
       removalFinding(nodeId, `${ownReport.nodeId} learned of it ${durationText(agoMs)} ago`),

@@ -19,5 +19,19 @@ test('reports keep their format', () => {
   assert.deepEqual(decode(notesTopic.response, Buffer.from('03020102', 'hex')), {
     sharingIds: [1, 2],
     stranded: [],
+    neededFrameBytes: 0,
+    smallFrames: [],
+    unsendable: [],
   });
+  const limit = { nodeId: 'b', frameBytesMax: 4 };
+  assert.deepEqual(
+    decode(notesTopic.response, Buffer.from('1000000501016204010102030162016204', 'hex')),
+    {
+      sharingIds: [],
+      stranded: [],
+      neededFrameBytes: 5,
+      smallFrames: [limit],
+      unsendable: [{ partitionId: 1, index: 2, bytes: 3, follower: 'b', limit }],
+    },
+  );
 });

@@ -4,7 +4,8 @@ import { KommanderError } from '../../../base/errors.ts';
 import { ConfChangeKind, decodeConfChange } from '../../../raft/conf-change.ts';
 import type { Raft } from '../../../raft/raft.ts';
 import { EntryKind, payloadOf, type ReplicaId } from '../../../raft/types.ts';
-import { systemTypes } from '../../shared/index.ts';
+import { itemBytesMax, nodesOf, smallestFrameLimit, writeExceedsFrame } from '../../peers/index.ts';
+import { type OutgoingPayload, systemTypes } from '../../shared/index.ts';
 import { isAtVersion, partitionMoved } from '../range-versions.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -30,6 +31,21 @@ export function checkAppendable(
   const replica = replicas.peers.replicaIds.get(origin.peer) ?? 0;
   if (!isStaying(partition.raft, replica) || isBeingRemoved(partition.raft, replica))
     throw senderLeaves(partition.id);
+}
+
+/**
+ * Refuses entries of which one could not be sent to some replica, which would then get no later
+ * entry either.
+ * @throws ENTRY_TOO_LARGE
+ */
+export function checkSendable(
+  { peers }: Replicas,
+  { raft }: Partition,
+  payloads: readonly OutgoingPayload[],
+): void {
+  const limit = smallestFrameLimit(peers, nodesOf(peers, [...raft.progress.keys()]));
+  const tooLarge = payloads.find(({ byteLength }) => byteLength > itemBytesMax(limit));
+  if (tooLarge !== undefined) throw writeExceedsFrame(tooLarge.byteLength, limit);
 }
 
 /**

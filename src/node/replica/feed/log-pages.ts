@@ -14,7 +14,7 @@ import {
 import { KommanderError } from '../../../base/errors.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { type Entry, EntryKind, LogEntry, type LogIndex, payloadOf } from '../../../raft/types.ts';
-import type { Topic } from '../../peers/index.ts';
+import { smallestFrameLimit, type Topic } from '../../peers/index.ts';
 import { checkOpen, nowMs, waited, withPayload } from '../../shared/index.ts';
 import { isFollowing } from '../lag/lagging-replica.ts';
 import { rangeStepIn } from '../range-versions.ts';
@@ -81,8 +81,14 @@ export const pageTopic: Topic<PageRequest, PageAnswer, Replicas> = {
     missing: { firstIndex: optional(whole) },
   }),
   isReadOnly: true,
-  answer: (replicas, request) =>
-    servePage(replicas, request, { signal: undefined, waitsIndefinitely: false }),
+  async answer(replicas, request, from) {
+    const waiting = { signal: undefined, waitsIndefinitely: false };
+    const answer = await servePage(replicas, request, waiting);
+    if (answer.kind !== 'page') return answer;
+    // The smallest frames take less than a page. Half is left for the indexes and terms.
+    const bytesMax = smallestFrameLimit(replicas.peers, [from]).frameBytesMax / 2;
+    return { kind: 'page', entries: within(answer.entries, bytesMax) };
+  },
 };
 
 /** @throws QUEUE_FULL, ABORTED, NODE_CLOSED, WAL_CORRUPT */

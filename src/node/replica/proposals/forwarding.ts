@@ -6,9 +6,17 @@
 // The writes of one turn of the main loop share a message, so a full queue on the leader refuses
 // them together.
 
+import { varintBytes } from '../../../base/bytes.ts';
 import type { ErrorCode, KommanderError } from '../../../base/errors.ts';
 import { Lane, type NodeId, type ProposeResponseItem } from '../../../ports/transport.ts';
-import { noteForwarded } from '../../peers/index.ts';
+import {
+  alwaysFittingBytes,
+  exceededFrameLimit,
+  itemBytesMax,
+  noteForwarded,
+  smallestFrameLimit,
+  writeExceedsFrame,
+} from '../../peers/index.ts';
 import { encodePayload, takeRequestId } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -20,6 +28,8 @@ import { proposalDropped } from './errors.ts';
  * queue.
  */
 export const sharedEntriesMax = 64;
+/** The most bytes that the tag and the length of a payload take in a frame. */
+const lengthBytesMax = 6;
 
 /**
  * Forwards proposals in their order. Plain writes share messages, which the leader takes as it
@@ -48,10 +58,31 @@ export function forwardAll(
 }
 
 /** Whether writes of several callers with this total size may share one message. */
-export function fitsOneMessage({ settings }: Replicas, entryCount: number, bytes: number): boolean {
+export function fitsOneMessage(
+  { settings, peers }: Replicas,
+  entryCount: number,
+  bytes: number,
+): boolean {
   const { queuedEntriesMax, queuedBytesMax, appendBytesMax } = settings;
   if (entryCount > Math.min(sharedEntriesMax, queuedEntriesMax / 4)) return false;
-  return bytes <= Math.min(appendBytesMax, queuedBytesMax / 4);
+  if (bytes > Math.min(appendBytesMax, queuedBytesMax / 4)) return false;
+  // A write that is too large for some member's frames must be refused alone.
+  const sentBytes = bytes + entryCount * lengthBytesMax;
+  if (sentBytes <= alwaysFittingBytes) return true;
+  return sentBytes <= itemBytesMax(smallestFrameLimit(peers, peers.table.keys()));
+}
+
+/** Why a proposal cannot be sent to the leader; undefined if it fits into a frame. */
+export function frameRefusal(
+  { peers }: Replicas,
+  proposal: Proposal,
+  leader: NodeId,
+): KommanderError | undefined {
+  let { bytes } = proposal;
+  if (bytes + proposal.entryCount * lengthBytesMax <= alwaysFittingBytes) return undefined;
+  for (const { byteLength } of proposal.payloads) bytes += 1 + varintBytes(byteLength);
+  const limit = exceededFrameLimit(peers, leader, bytes);
+  return limit && writeExceedsFrame(bytes, limit);
 }
 
 function mayShare(first: Proposal, second: Proposal): boolean {

@@ -27,6 +27,7 @@ export const findingCauses = [
   'machine-not-placed',
   'consumer-overtaken',
   // Causes of delays, then their consequences.
+  'entry-unsendable',
   'link-cut',
   'disk-slow',
   'slow-command',
@@ -74,6 +75,7 @@ export const findingCauses = [
   'host-shared',
   'join-advised',
   'voters-differ',
+  'frames-too-small',
   'apply-bug',
   'query-bug',
   'digest-failed',

@@ -178,12 +178,13 @@ export interface NodeOptions {
    */
   readonly electionPriority?: number;
   /**
-   * Bytes of one entry's data. gRPC takes up to its `frameBytesMax` minus 64 KiB. Range: 1 to 16
-   * MiB. Default: 1,028 KiB.
+   * Bytes of one entry's data. The transport's `frameBytesMax` must be 64 KiB more, on every node.
+   * Range: 1 to 16 MiB. Default: 1,028 KiB.
    */
   readonly entryBytesMax?: number;
   /**
-   * Bytes of entries in one append message or `replicate`. The transport must support it. Range: 1
+   * Bytes of entries in one append message. One `replicate` may have the larger of this and
+   * `entryBytesMax`. The transport's `frameBytesMax` must be 64 KiB more, on every node. Range: 1
    * KiB to 16 MiB. Default: 1 MiB.
    */
   readonly appendBytesMax?: number;

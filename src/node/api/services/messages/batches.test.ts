@@ -7,11 +7,17 @@ import { allHashes, spanAt } from '../../../../base/hash-spans.ts';
 import { messageLimits, type Relayed } from '../../../../services/service/message-formats.ts';
 import type { Api } from '../../state/context.ts';
 import type { Recipient, Relay } from '../../state/services/messages.ts';
-import { nextBatch } from './batches.ts';
+import { messageEntryBytesMax, nextBatch } from './batches.ts';
 
 /** A relay of the hashes below 1,000, with these messages for one recipient in version 1. */
-function relayWith(messages: readonly Relayed[], entryBytesMax = 1_048_576) {
-  const api = { node: { tickCount: 0 }, settings: { electionTicks: 10, entryBytesMax } } as Api;
+function relayWith(
+  messages: readonly Relayed[],
+  entryBytesMax = 1_048_576,
+  frameBytesMax?: number,
+) {
+  const settings = { electionTicks: 10, entryBytesMax };
+  const peers = { settings, transport: {}, table: new Map([['b', { frameBytesMax }]]) };
+  const api = { node: { tickCount: 0 }, settings, peers } as unknown as Api;
   const termRuns = [1, 2, 3, 4, 5, 6].map((term) => ({ firstIndex: 10 * term, term }));
   const relay = {
     partition: { id: 1, raft: { log: { termRuns } }, applyState: { lastApplied: 50 } },
@@ -87,4 +93,9 @@ test('a batch tells where the last four terms begin that its sender has applied'
   const { api, relay, recipient } = relayWith(sentBy(1));
   const terms = [2, 3, 4, 5].map((term) => [10 * term, term]);
   assert.deepEqual(nextBatch(api, relay, recipient)?.history, { partitionId: 1, terms });
+});
+
+test('a batch fits the frames of every member', () => {
+  assert.equal(messageEntryBytesMax(relayWith([], 1_048_576).api), 262_144);
+  assert.equal(messageEntryBytesMax(relayWith([], 1_048_576, 100_000).api), 50_000);
 });
