@@ -413,6 +413,7 @@ export const hostDecoders: readonly Decoder[] = [
     samples: [
       encodeDescriptor(descriptor),
       encodeDescriptor({ ...descriptor, stored: undefined, parts: [] }),
+      encodeDescriptor({ ...descriptor, marks: [{ index: 9, bytes: 300, timestamp: 2 ** 50 }] }),
     ],
     decode: decodeDescriptor,
     encode: encodeDescriptor,

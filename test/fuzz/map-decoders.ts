@@ -15,6 +15,7 @@ import { silenceTopic } from '../../src/node/api/backup/paused.ts';
 import { memoryTopic } from '../../src/node/api/backup/progress-exchange.ts';
 import { certificatesTopic } from '../../src/node/api/diagnosis/certificate-report.ts';
 import { healthCodec } from '../../src/node/api/diagnosis/health-rules.ts';
+import { extentsTopic } from '../../src/node/api/diagnosis/log-extents.ts';
 import { notesTopic } from '../../src/node/api/diagnosis/notes.ts';
 import { stateTopic } from '../../src/node/api/diagnosis/state-report.ts';
 import { nodeTopic, replicasTopic } from '../../src/node/api/diagnosis/topics.ts';
@@ -22,6 +23,7 @@ import { lastEndpointsCodec } from '../../src/node/control/gossip/last-endpoints
 import { copiesTopic } from '../../src/node/control/partitions/copies-check.ts';
 import { machinesTopic } from '../../src/node/control/partitions/machine-calls.ts';
 import { stopNotesCodec } from '../../src/node/replays.ts';
+import { boundsTopic } from '../../src/node/replica/calls/log-bounds.ts';
 import { writeTopic } from '../../src/node/replica/calls/remote.ts';
 import { compareTopic } from '../../src/node/replica/divergence/leader-comparison.ts';
 import { outcomesTopic } from '../../src/node/replica/divergence/outcome-exchange.ts';
@@ -36,11 +38,14 @@ import { demandTopic } from '../../src/node/replica/services/steps/demands.ts';
 import { agesCodec } from '../../src/node/replica/sessions/ages.ts';
 import { noticesCodec } from '../../src/node/replica/sleep/pulses.ts';
 import { newMemoryWatch } from '../../src/node/replica/state/memory.ts';
+import { membersRecordCodec } from '../../src/node/shared/formats/earlier-members.ts';
 import { holdsCodec } from '../../src/node/shared/formats/holds.ts';
+import { logMarksCodec } from '../../src/node/shared/formats/log-marks.ts';
 import { recoveredStoreCodec } from '../../src/node/shared/formats/recovered-store.ts';
 import { skipsCodec, stopsCodec } from '../../src/node/shared/formats/skips.ts';
 import { spacesCodec } from '../../src/node/shared/formats/spaces.ts';
 import { serviceStepCodec } from '../../src/ports/service-steps.ts';
+import { emptyConfState } from '../../src/raft/types.ts';
 import {
   entriesCodec,
   leasesCodec,
@@ -94,6 +99,19 @@ const namedMap = machineCommands.reduce(
   (present, each) => nextMap(present, each, system),
   system.map,
 );
+const logCommands: readonly MapCommand[] = [
+  {
+    kind: 'createLog',
+    log: { name: 'shop/orders', keep: { bytes: 70_000 } },
+    placement: { replicationFactor: undefined, labels: [] },
+    ...replicas,
+  },
+  { kind: 'setRetention', partitionId: 4, keep: { bytes: 9, ms: 70_000 } },
+];
+const mapWithLog = logCommands.reduce(
+  (present, each) => nextMap(present, each, system),
+  system.map,
+);
 const data = Uint8Array.of(1, 2, 3);
 
 const sampleVerdict = {
@@ -113,7 +131,20 @@ const doubt = {
 } as const;
 
 export const mapDecoders: readonly Decoder[] = [
-  described('partition-map', mapCodec, [system.map, map, namedMap]),
+  described('partition-map', mapCodec, [system.map, map, namedMap, mapWithLog]),
+  described('log-marks', logMarksCodec, [
+    [
+      { index: 3, bytes: 0, timestamp: 0 },
+      { index: 300, bytes: 70_000, timestamp: 2 ** 50 },
+    ],
+  ]),
+  described('earlier-members', membersRecordCodec, [
+    { knownIndex: 2, baseIndex: 300, changes: [{ endIndex: 9, confState: emptyConfState }] },
+  ]),
+  described('log-bounds', boundsTopic.response, [{ firstIndex: 9, lastIndex: 300 }]),
+  described('log-extents', extentsTopic.response, [
+    [{ partitionId: 2, firstIndex: 9, bytes: 300 }],
+  ]),
   described('hash-spaces', spacesCodec, [[{ partitionId: 7, space: 2 }]]),
   described('session-ages', agesCodec, [[{ partitionId: 1, marks: [{ index: 9, ageMs: 5_000 }] }]]),
   described('stopped-ends', endsTopic.response, [
@@ -296,7 +327,7 @@ export const mapDecoders: readonly Decoder[] = [
   ]),
   described('memory-room', roomTopic.response, [{ runBytes: 9, unsettledBytes: 3 }]),
   described('replica-reports', replicasTopic.response, [[sampleReplicaReport]]),
-  described('map-command', mapCommandCodec, [...commands, ...machineCommands]),
+  described('map-command', mapCommandCodec, [...commands, ...machineCommands, ...logCommands]),
   described('service-step', serviceStepCodec, [
     { kind: 'switch', version: 2 },
     { kind: 'transact', version: 2, secret: '0'.repeat(64) },

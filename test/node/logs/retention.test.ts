@@ -99,6 +99,18 @@ test('an idle log ages while its partition sleeps, and no entry goes early (slow
   assert.equal(numberOf(must((await cluster.drive(feed)).value ?? undefined, 'it waits')), 30);
 });
 
+test('a reader that has read everything keeps its position when all entries have aged', async () => {
+  await using log = await namedLog({ ms: 5 * electionMs });
+  const { cluster } = log;
+  const from = (await publish(log, 10)) + 1;
+  // The entry of the new term follows the last message.
+  await cluster.makeLeader('b', log.id);
+  await cluster.run(5 * electionMs + reviewsMs);
+  assert.equal(statusOn(log, 'a').log.firstIndex, from);
+  await publish(log, 1);
+  assert.deepEqual(await numbersFrom(log, 'a', from), [10]);
+});
+
 test('lower limits apply to a log that had none, also after a restart', async () => {
   await using log = await namedLog(undefined, { nodes: 1 });
   await publish(log, 400, { bytes: 10_000, retry: false });

@@ -2,6 +2,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { StateMachine } from '../../../src/index.ts';
 import type { NodeOptions } from '../../../src/node/shared/api/options.ts';
 import type { NodeId } from '../../../src/ports/transport.ts';
 import { FrameEncoder } from '../../../src/transport/frames/frame-encoder.ts';
@@ -231,3 +232,33 @@ test('the results of concurrent writes reach a node with smaller frames', async 
   );
   await cluster.drive(Promise.all(writes));
 });
+
+for (const snapshotsFrom of ['leader', 'followers'] as const)
+  test(`a snapshot reaches a node whose frames are smaller than its chunks, from the ${snapshotsFrom}`, async () => {
+    const states = new Map<object, Uint8Array>();
+    const stateMachine = (): StateMachine => {
+      const machine: StateMachine = {
+        apply: () => {},
+        snapshot: () => Uint8Array.from({ length: 1_500_000 }, (_, at) => at % 251),
+        restore: async (data) => void states.set(machine, await data.bytes()),
+      };
+      return machine;
+    };
+    const settings = { snapshotsFrom, trailingEntries: 0 };
+    await using cluster = nodeCluster({ machine: stateMachine, settings });
+    await cluster.openAll();
+    await cluster.close('c');
+    await cluster.run(5 * electionMs);
+    await cluster.makeLeader('a');
+    await cluster.drive(cluster.node('a').replicate(1, 'put', small));
+    await cluster.drive(cluster.node('a').checkpoint(1));
+    await cluster.run(electionMs);
+    await cluster.open('c', smallFrames(cluster));
+    const counts = watchFrames(cluster, 'c');
+    await cluster.run(10 * electionMs);
+    assert.deepEqual(
+      [...states.values()].map((state) => state.length),
+      [1_500_000],
+    );
+    assert.equal(counts.oversized, 0);
+  });

@@ -12,6 +12,7 @@ import {
   type SnapshotIdentity,
 } from '../../../ports/transport.ts';
 import type { Snapshot } from '../../../raft/types.ts';
+import { itemBytesMax, smallestFrameLimit } from '../../peers/index.ts';
 import {
   descriptorOf,
   nowMs,
@@ -138,18 +139,36 @@ export async function readPieceOf(
 /** @returns false if the outbox is full or the connection lost; the next tick retries */
 export function trySendPiece(
   replicas: Replicas,
-  { partition, peer, identity: snapshot }: Transfer,
+  transfer: Transfer,
   { bytes, buffer }: ReadPiece,
   offset: number,
 ): boolean {
-  const { idleBuffers, allowance } = replicas.snapshots;
+  const partBytes = itemBytesMax(smallestFrameLimit(replicas.peers, [transfer.peer]));
+  const reuse = (): void => returnBuffer(replicas.snapshots.idleBuffers, buffer);
+  if (bytes.byteLength <= partBytes) {
+    const isQueued = trySendBytes(replicas, transfer, { bytes, offset }, reuse);
+    if (!isQueued) reuse();
+    return isQueued;
+  }
+  // Small frames need the piece in parts. These share its buffer, which is therefore not reused.
+  for (let at = 0; at < bytes.byteLength; at += partBytes) {
+    const part = { bytes: bytes.subarray(at, at + partBytes), offset: offset + at };
+    if (!trySendBytes(replicas, transfer, part)) return false;
+  }
+  return true;
+}
+
+function trySendBytes(
+  replicas: Replicas,
+  { partition, peer, identity: snapshot }: Transfer,
+  { bytes, offset }: { readonly bytes: Uint8Array; readonly offset: number },
+  sent?: () => void,
+): boolean {
   const position = { partitionId: partition.id, snapshot, offset };
   const item: FrameItem = { kind: 'snapshotPiece', ...position, bytes, checksum: crc32(bytes) };
   const frame = { timestamp: replicas.time.hybridClock.now(), items: [item] };
-  const reuse = (): void => returnBuffer(idleBuffers, buffer);
-  const isQueued = replicas.peers.transport.send(peer, Lane.snapshot, frame, reuse);
-  if (isQueued) allowance.bytes -= bytes.byteLength;
-  else reuse();
+  const isQueued = replicas.peers.transport.send(peer, Lane.snapshot, frame, sent);
+  if (isQueued) replicas.snapshots.allowance.bytes -= bytes.byteLength;
   return isQueued;
 }
 

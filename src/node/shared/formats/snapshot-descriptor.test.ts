@@ -39,6 +39,17 @@ test('golden bytes: the descriptor of a snapshot, version 1', () => {
   assert.equal(hex(mark), `0100${'0'.repeat(24)}0100000000000000${'0'.repeat(16)}00`);
 });
 
+test('golden bytes: the base of a named log, version 3', () => {
+  const marks = [
+    { index: 2, bytes: 0, timestamp: 0 },
+    { index: 7, bytes: 300, timestamp: 1 },
+  ];
+  const bytes = encodeDescriptor({ ...mark, marks });
+  const withoutMarks = Buffer.from(encodeDescriptor(mark)).toString('hex').slice(2);
+  assert.equal(Buffer.from(bytes).toString('hex'), `03${withoutMarks}02020000` + '05ac0201');
+  assert.deepEqual(decodeDescriptor(bytes), { ...mark, marks });
+});
+
 test('a decoded descriptor equals the encoded one', () => {
   for (const one of [stored, mark]) assert.deepEqual(decodeDescriptor(encodeDescriptor(one)), one);
 });
@@ -64,7 +75,7 @@ test('a descriptor that is truncated, too long or inconsistent is refused', () =
 });
 
 test('a newer version or an unknown part is not reported as corruption', () => {
-  const newer = encodeDescriptor(stored).with(0, 3);
+  const newer = encodeDescriptor(stored).with(0, 4);
   assert.throws(() => decodeDescriptor(newer), { code: 'WAL_VERSION' });
   const parts = [...stored.parts, { name: 'sessions', byteLength: 0 }];
   const bytes = encodeDescriptor({ ...stored, parts });
