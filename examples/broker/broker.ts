@@ -33,7 +33,7 @@ interface Subscription {
   readonly signal: AbortSignal;
 }
 
-/** Handles the messages in order until it fails or is aborted. After a crash, one may come again. */
+/** Handles the messages in order until the signal aborts it. After a crash, one may come again. */
 export async function consume(
   node: KommanderNode,
   { topic, name, signal }: Subscription,

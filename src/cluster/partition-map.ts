@@ -205,8 +205,8 @@ export function hasUnnamedKeys({ machines, ranges }: PartitionMap): boolean {
 }
 
 /**
- * The hash space of a partition; undefined if it was created with neither keys nor a name, or is not
- * in the map.
+ * The hash space of a partition; undefined if it was created with neither keys nor a name, or is
+ * not in the map.
  */
 export function spaceOf(map: PartitionMap, partitionId: PartitionId): number | undefined {
   const entry = map.entries.get(partitionId);

@@ -87,7 +87,8 @@ export const columns: Readonly<Record<string, Column>> = {
     className: 'number wide',
   },
   'Since checkpoint': {
-    cell: (row) => row.keptBy && row.name === undefined ? formatBytes(row.bytesSinceCheckpoint) : '–',
+    cell: (row) =>
+      row.keptBy && row.name === undefined ? formatBytes(row.bytesSinceCheckpoint) : '–',
     sortKey: (row) => -row.bytesSinceCheckpoint,
     isDescending: true,
     className: 'number widest',

@@ -10,6 +10,7 @@ import type { Layers } from './layers.ts';
 import { isConnected, isTooOld, otherDirectoryOf } from './peers/index.ts';
 import type { Partition } from './replica/index.ts';
 import {
+  firstFeedIndex,
   hasReplica,
   holdsOf,
   isDiskFull,
@@ -17,7 +18,6 @@ import {
   leaderNode,
   logKeeper,
   markedBytes,
-  firstFeedIndex,
   oldestKeyAgeMs,
   partitionOf,
   stateBytesOf,

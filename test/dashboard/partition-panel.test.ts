@@ -63,7 +63,10 @@ suite('the panel of a partition', { skip: skipWithoutBrowser, timeout: 600_000 }
     await picture(site.page, 'named-logs');
     await site.page.getByLabel('Filter').fill('orders');
     await site.page.keyboard.press('Enter');
-    await shows(site.dialog, 'shop/orders. Retention: 1 GiB or 7 days. It has 2 KiB, from index 1.');
+    await shows(
+      site.dialog,
+      'shop/orders. Retention: 1 GiB or 7 days. It has 2 KiB, from index 1.',
+    );
     await picture(site.page, 'named-log');
   });
 

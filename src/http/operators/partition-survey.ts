@@ -1,6 +1,6 @@
-// Finds out the members of partitions and the sizes of named logs, also of those that this node does
-// not hold. This survey (a best-effort query of other nodes) is for operators and must work without
-// a quorum, so it leaves out the partitions that do not answer in time.
+// Finds out the members of partitions and the sizes of named logs, also of those that this node
+// does not hold. This survey (a best-effort query of other nodes) is for operators and must work
+// without a quorum, so it leaves out the partitions that do not answer in time.
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { isKommanderError } from '../../base/errors.ts';

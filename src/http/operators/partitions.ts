@@ -90,7 +90,10 @@ export async function createPartition(served: Served, context: RouteContext): Pr
   const fields = { name: someText, keep: anyLimits, ...placementFields };
   const { keep, ...options } = await optionsOf(context, fields);
   const change = await withOptionsOfBody(() =>
-    served.node.createPartition({ ...options, ...(keep !== undefined && { keep: checkedLimits(keep) }) }),
+    served.node.createPartition({
+      ...options,
+      ...(keep !== undefined && { keep: checkedLimits(keep) }),
+    }),
   );
   return changeAnswer(served, change);
 }

@@ -31,7 +31,8 @@ import type {
   WriteOptions,
 } from '../../node/shared/api/calls.ts';
 import type { FeedEntry, FeedOptions, KeyMove } from '../../node/shared/api/feed.ts';
-import type { KommanderNode, LogHold, OwnNode } from '../../node/shared/api/node.ts';
+import type { LogHold } from '../../node/shared/api/log.ts';
+import type { KommanderNode, OwnNode } from '../../node/shared/api/node.ts';
 import type { Route } from '../../node/shared/api/routing.ts';
 import { badArgument } from '../../node/shared/bad-argument.ts';
 import { checkedOptions } from '../../node/shared/call-options.ts';

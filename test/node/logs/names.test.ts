@@ -30,7 +30,7 @@ test('callers on all nodes who ask for one name get one partition', async () => 
   );
   const info = { partitionId: 2, name: 'orders', keep, range: undefined, rangeVersion: 0 };
   assert.deepEqual(changes[0]?.partitions, [{ ...info, replicationFactor: undefined, labels: [] }]);
-  for (const node of [...'abc'].map((id) => cluster.node(id))) {
+  for (const node of ['a', 'b', 'c'].map((id) => cluster.node(id))) {
     assert.deepEqual(node.partitionIds(), [0, 1, 2]);
     assert.deepEqual(
       [node.partitionNamed('orders'), node.partitionNamed('Orders')],
@@ -44,7 +44,7 @@ test('whenever the leader of partition 0 crashes, the callers still get one part
     await using cluster = await opened({ seed: 1 + delayMs });
     await cluster.makeLeader('a', 0);
     for (const seat of cluster.seats.values()) seat.disk.latencyMs = 4;
-    const asking = [...'bc'].map((id) => cluster.node(id).createPartition({ name: 'orders' }));
+    const asking = ['b', 'c'].map((id) => cluster.node(id).createPartition({ name: 'orders' }));
     await cluster.run(delayMs);
     await cluster.crash('a');
     const changes = await cluster.drive(Promise.all(asking));
@@ -131,7 +131,7 @@ test('beside services, a node joins and gets the log (slow)', async () => {
 test('the option stateMachine gets no log, even after a crash during its removal', async () => {
   const madeFor = new Set<number>();
   const machine = (_: string, id: number) => madeFor.add(id) && journal();
-  await using log = await namedLog({ bytes: 500 }, { nodes: 1, machine: machine as never });
+  await using log = await namedLog({ bytes: 500 }, { nodes: 1, machine });
   const { cluster, id } = log;
   await publish(log, 20, { retry: false });
   await cluster.run(reviewsMs);

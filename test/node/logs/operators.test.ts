@@ -66,7 +66,8 @@ test('two nodes, of which one has the log', async (t) => {
 
   await t.test('shows its name, limits, first index and bytes', async () => {
     for (let count = 0; count < 3; count++) await node.replicate(2, 'order', 'x'.repeat(100));
-    const table = /^log +partition +firstIndex +bytes +keepBytes +keepTime\norders +2 +1 +300 +1000000 +7d$/m;
+    const table =
+      /^log +partition +firstIndex +bytes +keepBytes +keepTime\norders +2 +1 +300 +1000000 +7d$/m;
     assert.match(await run('status'), table);
     assert.match(await run('partitions'), table);
     const series = (await get('/metrics')).match(/^kommander_named_log.*/gm);

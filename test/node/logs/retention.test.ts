@@ -86,7 +86,7 @@ test('an idle log ages while its partition sleeps, and no entry goes early (slow
     ).length;
     return false;
   });
-  const sizes = () => [...'abc'].map((nodeId) => bytesOn(log, nodeId));
+  const sizes = () => ['a', 'b', 'c'].map((nodeId) => bytesOn(log, nodeId));
   await cluster.run(1_950);
   assert.deepEqual(sizes(), [3_000, 3_000, 3_000]);
   await cluster.run(2_000);

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { LogStatus } from '../../../src/node/shared/api/node.ts';
+import type { LogStatus } from '../../../src/node/shared/api/log.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import { electionMs, type NodeCluster, nodeCluster, text } from '../../support/node-cluster.ts';
 

@@ -72,7 +72,8 @@ export async function feedStart(
   }
   const gaps = gapsOf(api.cluster.genesis.gaps, cursor.partitionId);
   if (from === 'end') {
-    // The end is learnt only now, and may lie after writes that the caller has begun since the call.
+    // The end is learnt only now, and may lie after writes that the caller has begun since the
+    // call.
     const bounds = await awaitBounds(api, cursor);
     const lastIndex = originalIndex(gaps, bounds.lastIndex);
     const isEarly: IsEarly = ({ index, timestamp }) => index <= lastIndex && timestamp <= calledAt;

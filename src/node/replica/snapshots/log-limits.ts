@@ -78,7 +78,9 @@ function dataBytesOf(entry: Entry): number {
   return bytes;
 }
 
-/** The last mark up to `indexMax` before which every entry has passed a limit, as a stored index. */
+/**
+ * The last mark up to `indexMax` before which every entry has passed a limit, as a stored index.
+ */
 export function droppableIndex(
   replicas: Replicas,
   partition: Partition,

@@ -1,3 +1,5 @@
+// The marks of a named log: no entry goes early, little stays late, and their number is bounded.
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decode, encode } from '../../../base/codec.ts';

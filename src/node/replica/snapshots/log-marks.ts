@@ -1,7 +1,8 @@
-// The marks of a named log: positions at which it knows the size and the age of all earlier entries.
-// The log is cut only at a mark, so it keeps its limits without reading an entry. Marks are thinned
-// as the log grows, such that the gap between two of them stays small beside their distance from
-// the end. So a few hundred serve a log of any size, and any limit that it may be given later. Pure.
+// The marks of a named log: positions at which it knows the size and the age of all earlier
+// entries. The log is cut only at a mark, so it keeps its limits without reading an entry. Marks
+// are thinned as the log grows, such that the gap between two of them stays small beside their
+// distance from the end. So a few hundred serve a log of any size, and any limit that it may be
+// given later. Pure.
 
 import { assert } from '../../../base/assert.ts';
 import { countBefore } from '../../../base/binary-search.ts';
@@ -51,7 +52,7 @@ export function addEntry(
 }
 
 /** Gives the last entry a mark, unless it has one. */
-export function markEnd(marks: LogMarks): void {
+function markEnd(marks: LogMarks): void {
   const { list, index, bytes, timestamp } = marks;
   if (index === (list[list.length - 1] as LogMark).index) return;
   if (list.push({ index, bytes, timestamp }) > marks.thinnedAtCount) thin(marks);

@@ -3,8 +3,9 @@
 // sleeps. The logs are reviewed once per election timeout, and entries go in two steps:
 //
 // 1. A review finds them beyond a limit, and makes them due. Feeds no longer choose to begin there.
-// 2. The next review has the leader of partition 0 confirm this node's map, because a limit may have
-//    been raised. If they are still beyond it, the base moves past them, and they are compacted.
+// 2. The next review has the leader of partition 0 confirm this node's map, because a limit may
+//    have been raised. If they are still beyond it, the base moves past them, and they are
+//    compacted.
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { LogIndex } from '../../../raft/types.ts';

@@ -4,10 +4,10 @@
 import type { Endpoint, NodeId } from '../../../ports/transport.ts';
 import type { DiskSpace, PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex, Role, Term } from '../../../raft/types.ts';
-import type { RetentionLimits } from './map.ts';
 import type { BackupStatus } from './backup.ts';
 import type { FindingCause } from './causes.ts';
 import type { Verdict } from './comparison.ts';
+import type { RetentionLimits } from './map.ts';
 import type { MemoryStatus, StateSize } from './memory.ts';
 import type { MetersJson } from './metrics.ts';
 import type { MachineVersions } from './versions.ts';

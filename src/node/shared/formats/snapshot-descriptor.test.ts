@@ -46,7 +46,7 @@ test('golden bytes: the base of a named log, version 3', () => {
   ];
   const bytes = encodeDescriptor({ ...mark, marks });
   const withoutMarks = Buffer.from(encodeDescriptor(mark)).toString('hex').slice(2);
-  assert.equal(Buffer.from(bytes).toString('hex'), `03${withoutMarks}02020000` + '05ac0201');
+  assert.equal(Buffer.from(bytes).toString('hex'), `03${withoutMarks}0202000005ac0201`);
   assert.deepEqual(decodeDescriptor(bytes), { ...mark, marks });
 });
 
