@@ -20,7 +20,7 @@ const offsets = defineMachine({ initial: () => ({}), commands: { idle() {} } });
 test('callers on all nodes who ask for one name get one partition', async () => {
   await using cluster = await opened();
   const keep = { bytes: 1_000, ms: 60_000 };
-  const asking = [...'aabbcc'].map((id) =>
+  const asking = ['a', 'a', 'b', 'b', 'c', 'c'].map((id) =>
     cluster.node(id).createPartition({ name: 'orders', keep }),
   );
   const changes = await cluster.drive(Promise.all(asking));
