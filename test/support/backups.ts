@@ -81,7 +81,7 @@ export function restoreInto(
   cluster: NodeCluster,
   nodeId: string,
   directory: string,
-  over: { readonly wal?: Wal; readonly attempt?: number } = {},
+  over: { readonly wal?: Wal; readonly attempt?: number; readonly readOnly?: boolean } = {},
 ): Promise<RestoreResult> {
   const wal = over.wal ?? cluster.seat(nodeId).disk.attach(systemClock);
   return restoreBackup({ ...over, directory, wal, nodeId, members: membersOf(cluster) });

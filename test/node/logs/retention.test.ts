@@ -6,7 +6,7 @@ import { must } from '../../../src/base/assert.ts';
 import type { CommittedEntry } from '../../../src/index.ts';
 import { baseLimits, replayLimits } from '../../../src/node/replica/snapshots/named-logs.ts';
 import { processClock } from '../../../src/testing/simulation/platform/process-clock.ts';
-import { backedUp, restored } from '../../support/backups.ts';
+import { backedUp, restored, restoreInto } from '../../support/backups.ts';
 import { lower, restoredAt, settingsFor } from '../../support/continuous-backups.ts';
 import { memoryStore } from '../../support/memory-store.ts';
 import { electionMs, nodeCluster } from '../../support/node-cluster.ts';
@@ -319,6 +319,33 @@ test('a full disk names the largest logs, and their age still frees it (slow)', 
   assert.match(findings.find(({ cause }) => cause === 'disk-full')?.evidence.join() ?? '', names);
   await cluster.until(() => !node.status().diskFull, 'the old entries have made room');
   assert.equal(bytesOn(log, 'a'), 0);
+});
+
+test('age frees full disks even if partition 0 has lost its leader (slow)', async () => {
+  await using log = await namedLog({ ms: 20 * electionMs });
+  const { cluster } = log;
+  await publish(log, 30, { retry: false });
+  await cluster.run(electionMs);
+  cluster.seat('a').disk.fill({ untilCompaction: true });
+  cluster
+    .node('a')
+    .replicate(log.id, 'message', 'x')
+    .catch(() => {});
+  await cluster.until(() => cluster.node('a').status().diskFull, 'the disk is full');
+  for (const nodeId of ['b', 'c']) await cluster.crash(nodeId);
+  await cluster.run(20 * electionMs + 2 * reviewsMs);
+  assert.equal(cluster.node('a').status().diskFull, false);
+});
+
+test('a read-only copy of a backup drops nothing (slow)', async (t) => {
+  await using old = await namedLog({ ms: 30 * electionMs }, { nodes: 1 });
+  await publish(old, 30);
+  const { directory } = await backedUp(t, old.cluster, 'a');
+  await using cluster = nodeCluster({ nodes: 1, machine: undefined });
+  await restoreInto(cluster, 'a', directory, { readOnly: true });
+  await cluster.openAll();
+  await cluster.run(30 * electionMs + graceMs);
+  assert.equal(bytesOn({ ...old, cluster }, 'a'), 3_000);
 });
 
 const copies = {

@@ -2,7 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { encode } from '../../../src/base/codec.ts';
 import type { NodeOptions } from '../../../src/index.ts';
+import { membersRecordCodec } from '../../../src/node/shared/formats/earlier-members.ts';
 import { metaKeys } from '../../../src/node/shared/formats/meta.ts';
 import { systemClock } from '../../../src/time/system-clock.ts';
 import { type NodeCluster, nodeCluster } from '../../support/node-cluster.ts';
@@ -86,28 +88,28 @@ for (const restarts of [false, true]) {
     const log = await changedAmongKept(cluster);
     if (restarts) for (const nodeId of 'abc') await cluster.restart(nodeId);
     await cluster.makeLeader('a');
-    const voters: number[] = [];
+    const roles: string[] = [];
     await cluster.open('d', {
       join: [cluster.seat('a').endpoint],
       listeners: {
-        membershipChanged({ partitionId, confState }) {
-          if (partitionId === 1) voters.push(confState.voters.length);
+        membershipChanged({ partitionId, confState: { voters, learners } }) {
+          if (partitionId === 1) roles.push(`${voters.length}+${learners.length}`);
         },
       },
     });
-    await cluster.until(() => voters.at(-1) === 4, 'it votes');
-    assert.deepEqual(voters.slice(0, 3), [3, 2, 3]);
+    await cluster.until(() => roles.at(-1) === '4+0', 'it votes');
+    assert.deepEqual(roles.slice(0, 3), ['3+0', '2+1', '3+0']);
     assert.equal(statusOn(log, 'd').log.firstIndex, statusOn(log, 'a').log.firstIndex);
   });
 }
 
 /** As a store that the last release has written. */
-async function forgetMembers(cluster: NodeCluster): Promise<void> {
+async function forgetMembers(cluster: NodeCluster, record?: Uint8Array): Promise<void> {
   for (const nodeId of 'abc') {
     await cluster.close(nodeId);
     const wal = cluster.seat(nodeId).disk.attach(systemClock);
     await wal.open();
-    const meta = new Map([[`${metaKeys.earlierMembers}1`, undefined]]);
+    const meta = new Map([[`${metaKeys.earlierMembers}1`, record]]);
     await wal.write({ writes: [], meta, sync: true });
     await wal.close();
     await cluster.open(nodeId);
@@ -129,24 +131,31 @@ test('without a record of the earlier members, a log that never changed them is 
   assert.deepEqual(warningsOf(cluster, 'a', 'entries-not-sent'), []);
 });
 
-test('and one that did is sent from its last change on, with a warning (slow)', async () => {
-  await using cluster = clusterWith({ trailingEntries: 60 });
-  const log = await changedAmongKept(cluster);
-  await forgetMembers(cluster);
-  await join(cluster, 'd');
-  const { firstIndex } = statusOn(log, 'd').log;
-  assert.deepEqual(await numbersFrom(log, 'd', firstIndex), span(70, 90));
-  const [warning] = warningsOf(cluster, 'a', 'entries-not-sent');
-  assert.deepEqual([warning?.level, warning?.fields.throughIndex], ['warn', firstIndex - 1]);
-});
+const outdated = encode(membersRecordCodec, { knownIndex: 0, baseIndex: 1, changes: [] });
+
+for (const [record, when] of [
+  [undefined, ''],
+  [outdated, ', also after a downgrade'],
+] as const)
+  test(`and one that did is sent from its last change on, with a warning${when} (slow)`, async () => {
+    await using cluster = clusterWith({ trailingEntries: 60 });
+    const log = await changedAmongKept(cluster);
+    await forgetMembers(cluster, record);
+    await join(cluster, 'd');
+    const { firstIndex } = statusOn(log, 'd').log;
+    assert.deepEqual(await numbersFrom(log, 'd', firstIndex), span(70, 90));
+    const [warning] = warningsOf(cluster, 'a', 'entries-not-sent');
+    assert.deepEqual([warning?.level, warning?.fields.throughIndex], ['warn', firstIndex - 1]);
+  });
 
 for (const holder of ['a', 'c']) {
   test(`what a hold on ${holder === 'a' ? 'the leader' : 'a follower'} keeps reaches a new member, and stays for its hold (slow)`, async () => {
     await using cluster = clusterWith({ trailingEntries: 0, logOnlyCompaction: 'checkpoint' });
     const log = await plainLog(cluster);
-    const fromIndex = (await publish(log, 30)) + 1;
+    const fromIndex = (await publish(log, 30, { retry: false })) + 1;
     cluster.node(holder).retain(1, fromIndex, 'reader');
-    await publish(log, 70);
+    // So much that the new member applies a part before it gets the checkpoint.
+    await publish(log, 70, { retry: false, bytes: 100_000 });
     await checkpoint(log);
     await join(cluster, 'd');
     cluster.node('d').retain(1, fromIndex, 'reader');
