@@ -215,7 +215,11 @@ export interface Wal {
   blockedMs?(): number;
   /** For the stores of the library alone: compacting fewer bytes than these may free no space. */
   readonly _freedUnitBytes?: number;
-  /** For the stores of the library alone: the cluster has named logs. */
+  /**
+   * For the stores of the library alone: the cluster has named logs, which keep their entries for
+   * long. From now on the store may write what release 0.12.0 cannot read. Idempotent, and allowed
+   * before `open`.
+   */
   _allowLastingLogs?(): void;
   /** Completes pending writes first. Idempotent. */
   close(): Promise<void>;

@@ -12,6 +12,7 @@ import { noWalStats, type Wal } from '../ports/wal.ts';
 export function lazyWal(path: string, choose: () => Promise<Wal>): Wal {
   let choosing: Promise<Wal> | undefined;
   let chosen: Wal | undefined;
+  let hasLastingLogs = false;
 
   function current(): Wal {
     if (chosen !== undefined) return chosen;
@@ -35,6 +36,7 @@ export function lazyWal(path: string, choose: () => Promise<Wal>): Wal {
         choosing = undefined;
         throw error;
       }
+      if (hasLastingLogs) chosen._allowLastingLogs?.();
       return chosen.open(events);
     },
     // An `async` function would delay every write by two more microtasks.
@@ -43,6 +45,10 @@ export function lazyWal(path: string, choose: () => Promise<Wal>): Wal {
     stats: () => chosen?.stats() ?? noWalStats,
     space: () => chosen?.space?.(),
     blockedMs: () => chosen?.blockedMs?.() ?? 0,
+    _allowLastingLogs() {
+      hasLastingLogs = true;
+      chosen?._allowLastingLogs?.();
+    },
     async close() {
       await Promise.allSettled([choosing]);
       await chosen?.close();

@@ -14,6 +14,7 @@ import type { Files } from './files/files.ts';
 import { type CleanedStore, newCleaner } from './segment/cleaner.ts';
 import { readEntries } from './segment/entries.ts';
 import { findStore, metadataValue } from './segment/open.ts';
+import { tombstoneStoreVersion } from './segment/retire.ts';
 import { checkFreeSpace, keptFreeBytesOf, smallSnapshotBytes } from './segment/room.ts';
 import { closeFile, newStore, type SegmentStore } from './segment/store.ts';
 import { markCleanShutdown, writeBatch } from './segment/write.ts';
@@ -35,7 +36,11 @@ const optionTable: OptionTable<{ segmentBytes: number }> = {
   segmentBytes: { min: 65_536, max: 1_073_741_824, byDefault: 16_777_216 },
 };
 /** The engine and version with which `segmentWal` marks its directory. */
-export const segmentFormat: StoreFormat = { engine: 'segment', version: 1 };
+export const segmentFormat: StoreFormat = {
+  engine: 'segment',
+  version: 1,
+  highestVersion: tombstoneStoreVersion,
+};
 
 /**
  * Creates a log store on segment files; `open` opens it.
@@ -57,6 +62,11 @@ export function segmentWal(options: SegmentWalOptions): Wal {
   const { segmentBytes } = settingsOf(optionTable, { segmentBytes: options.segmentBytes });
   const files = options.files ?? nodeFiles(path, segmentFormat);
   let opened: CleanedStore | undefined;
+  let hasLastingLogs = false;
+  const allowLastingLogs = (): void => {
+    hasLastingLogs = true;
+    if (opened !== undefined) opened.segments.hasLastingLogs = true;
+  };
   const checkSnapshotSpace = (byteLength: number, writtenBytes: number): void => {
     const isSmall = writtenBytes + byteLength <= smallSnapshotBytes;
     const keptBytes = isSmall ? smallSnapshotBytes : keptFreeBytesOf(opened?.segments);
@@ -76,6 +86,7 @@ export function segmentWal(options: SegmentWalOptions): Wal {
     isOnDisk: options.files === undefined,
     async open(events) {
       const { segments, contents } = await openSegments(files, { path, segmentBytes }, events);
+      segments.hasLastingLogs ||= hasLastingLogs;
       opened = { segments, cleaner: newCleaner(segments), events };
       return { store: opened, contents };
     },
@@ -102,7 +113,7 @@ export function segmentWal(options: SegmentWalOptions): Wal {
     },
   });
   return portable(
-    { ...wal, _freedUnitBytes: segmentBytes },
+    { ...wal, _freedUnitBytes: segmentBytes, _allowLastingLogs: allowLastingLogs },
     { module: import.meta.url, factory: 'segmentWal', options: known },
   );
 }

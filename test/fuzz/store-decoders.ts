@@ -61,6 +61,7 @@ import {
   type SegmentSummary,
   trailerBytes,
 } from '../../src/wal/segment/summary.ts';
+import { decodeTombstone, encodeTombstone } from '../../src/wal/segment/tombstone.ts';
 import { fileSnapshots } from '../../src/wal/snapshots/snapshot-files.ts';
 import {
   checkHead,
@@ -99,6 +100,11 @@ const mark = { identity: 'store-1', batchNumber: 12, syncedBatch: 9 };
 const sealRecord = (bytes: Uint8Array): Uint8Array => sealCrc(bytes, 4, 8);
 
 const segmentNumber = 1;
+
+const tombstone = {
+  ...{ firstNumber: 2, lastNumber: 5, previousCrc: 1, lastCrc: 2, lastBatch: 3, syncedBatch: 4 },
+  ...{ cuts: new Map([[7, 300]]), removedNames: ['stops'] },
+};
 
 /** A segment with two batches of every kind of record. */
 const segment = segmentOf([
@@ -445,6 +451,17 @@ export const storeDecoders: readonly Decoder[] = [
     encode: footerOf,
     throws: ['MalformedBytesError'],
     bytesPerByte: 64,
+  }),
+  decoderOf({
+    name: 'segment-tombstone',
+    covers: ['wal/segment/tombstone.ts#decodeTombstone'],
+    form: 'bytes',
+    samples: [encodeTombstone(tombstone)],
+    decode: (bytes) => decodeTombstone(bytes, tombstone),
+    encode: encodeTombstone,
+    throws: ['MalformedBytesError'],
+    bytesPerByte: 64,
+    reseal: (bytes) => sealCrc(bytes, 0, 4),
   }),
   decoderOf({
     name: 'segment-store',

@@ -129,7 +129,7 @@ export const premiseBugs: readonly SeededBug[] = [
     id: 'cleaner-needs-batches',
     says: 'The cleaner frees one segment with each batch, and none without.',
     ...byCleaning,
-    places: [{ function: 'clean', beside: 'freeOldest', change: { condition: 'never' } }],
+    places: [{ function: 'clean', beside: 'freeSegment', change: { condition: 'never' } }],
   },
   {
     id: 'cleaner-has-no-room',

@@ -4,7 +4,7 @@
 import { KommanderError } from '../../base/errors.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import type { StoreItem, StoreReader } from '../../wal/closed/store-reader.ts';
-import { readStoreFormat } from '../../wal/directory/store-directory.ts';
+import { isKnownVersion, readStoreFormat } from '../../wal/directory/store-directory.ts';
 import { lockStoreForReading } from '../../wal/directory/store-lock.ts';
 import { type DurableEngine, type DurableEngineName, durableEngines } from '../../wal/durable.ts';
 import { readRocksDbStore } from '../../wal/rocksdb/reader.ts';
@@ -57,7 +57,7 @@ export interface ClosedStore {
 export async function openClosedStore(path: string): Promise<ClosedStore> {
   const { engine: name, version } = await readStoreFormat(path);
   const engine = walEngines.find(({ format }) => format.engine === name);
-  if (engine?.format.version !== version) {
+  if (engine === undefined || !isKnownVersion(engine.format, version)) {
     throw new KommanderError(
       `${path} holds a log store of engine ${name}, version ${version}: use the program that wrote it`,
       { code: 'WAL_VERSION', details: { path, found: `engine ${name}, version ${version}` } },
@@ -69,7 +69,7 @@ export async function openClosedStore(path: string): Promise<ClosedStore> {
     let isOpen = true;
     return {
       path,
-      engine,
+      engine: { ...engine, format: { engine: name, version } },
       items: (only) => reader.items(only),
       async close() {
         if (!isOpen) return;

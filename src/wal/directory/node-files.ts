@@ -12,12 +12,13 @@ import { type FileEntry, type Files, unlessMissing } from '../files/files.ts';
 import { freeBytesGauge } from '../files/free-bytes.ts';
 import { type Disk, openStoredFile } from '../files/node-file.ts';
 import { loadSqlite } from './node-sqlite.ts';
-import { claimStoreDirectory, type StoreFormat } from './store-directory.ts';
+import { claimStoreDirectory, markStore, type StoreFormat } from './store-directory.ts';
 import { lockStore, type WriterLock } from './store-lock.ts';
 
 /** @throws MISSING_DEPENDENCY, WAL_VERSION, WAL_FAILED, WAL_LOCKED, DISK_FULL from `claim` */
 export function nodeFiles(path: string, format: StoreFormat): Files {
   let lock: WriterLock | undefined;
+  let markedVersion = format.version;
   const pace = newPace();
   return {
     async claim() {
@@ -26,6 +27,7 @@ export function nodeFiles(path: string, format: StoreFormat): Files {
       await claimStoreDirectory(path, format);
       lock = await lockStore(path);
       pace.blockedMs = 0;
+      markedVersion = format.version;
     },
     checkClaim: () => lock?.check(),
     async release() {
@@ -37,6 +39,11 @@ export function nodeFiles(path: string, format: StoreFormat): Files {
     blockedMs: () => pace.blockedMs,
     _setUrgent(isUrgent) {
       pace.isUrgent = isUrgent;
+    },
+    async _raiseVersion(version) {
+      if (version <= markedVersion) return;
+      await markStore(path, { engine: format.engine, version });
+      markedVersion = version;
     },
     ...filesIn(path, pace),
   };

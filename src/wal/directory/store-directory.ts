@@ -25,6 +25,13 @@ export interface StoreFormat {
   readonly engine: string;
   /** Increased with every change that older programs cannot read. */
   readonly version: number;
+  /** A new store has `version`, and may be raised up to this one when it needs a later format. */
+  readonly highestVersion?: number;
+}
+
+/** Whether an engine with this format can read a store of that version. */
+export function isKnownVersion(format: StoreFormat, version: number): boolean {
+  return version >= format.version && version <= (format.highestVersion ?? format.version);
 }
 
 /**
@@ -90,6 +97,13 @@ export async function holdsStore(path: string, format: StoreFormat): Promise<boo
   } catch (cause) {
     throw cause instanceof KommanderError ? cause : unusableDirectoryError(path, cause);
   }
+}
+
+/** Durably gives the store in `path` this mark. Errors of the system are passed on. */
+export async function markStore(path: string, format: StoreFormat): Promise<void> {
+  const isMarked = (await readFile(join(path, markName), 'utf8')) === markOf(format);
+  // The process that wrote the mark may have ended before its sync.
+  await (isMarked ? syncLocalDirectory(path) : writeMark(path, markOf(format)));
 }
 
 function markOf({ engine, version }: StoreFormat): string {
@@ -194,9 +208,10 @@ function checkMark(
   path: string,
   mark: { readonly found: string; readonly format: StoreFormat },
 ): void {
-  if (mark.found === markOf(mark.format)) return;
+  const { engine, version = 0 } = formatIn(mark.found) ?? {};
+  if (isKnownVersion(mark.format, version) && mark.found === markOf({ ...mark.format, version }))
+    return;
   const found = mark.found.trim().split('\n').join(', ');
-  const engine = formatIn(mark.found)?.engine;
   if (engine === undefined || engine === mark.format.engine) throw wrongVersion(path, found);
   throw new KommanderError(
     `${path} holds a log store of engine ${engine}, not ${mark.format.engine}: open it with --wal ${engine}, or without ` +

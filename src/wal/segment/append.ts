@@ -32,6 +32,7 @@ import {
 } from './store.ts';
 import { noteRecord, noteRun } from './summary.ts';
 import { needsSyncProof, writeSyncProof } from './sync-proof.ts';
+import { noteCut, wholeLogCut } from './tombstone.ts';
 
 /**
  * Writes records as the next batch, in a new segment if necessary.
@@ -145,13 +146,15 @@ function noteWrittenRun(
   const { firstIndex, term, entryCount, totalBytes: byteLength } = readRunHeader(record.body);
   const summary = must(segment.summary, 'the current segment has a summary');
   noteRun(summary, record, { firstIndex, term, entryCount, offset, byteLength });
-  const { runs } = partitionIn(store.partitions, record.partitionId, newPartition);
+  const { runs, stored } = partitionIn(store.partitions, record.partitionId, newPartition);
   const run = { firstIndex, segmentNumber: segment.number, offset, byteLength };
   noteLive(store, run);
   if (record.isMoved === true) {
     noteDead(store, [replaceRun(runs, run)]);
     return;
   }
+  // `stored` is still the state before the batch.
+  if (firstIndex <= stored.lastIndex) noteCut(segment.cuts, record.partitionId, firstIndex);
   noteDead(store, removeFrom(runs, firstIndex));
   addPlacedRun(runs, run);
 }
@@ -180,5 +183,7 @@ function noteWritten(
   if (kind !== StreamKind.base) return;
   const { index, term } = decodeBase(body);
   partition.base = { index, term, byteLength: body.byteLength, segmentNumber, offset };
-  if (dropsLog) noteDead(store, removeFrom(partition.runs, 0));
+  if (!dropsLog) return;
+  noteCut(segment.cuts, partitionId, wholeLogCut);
+  noteDead(store, removeFrom(partition.runs, 0));
 }

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import { compactionPart } from '../../../test/support/lasting-logs.ts';
 import { seedsOf } from '../../../test/support/test-size.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
@@ -27,7 +28,7 @@ function boundFor(liveBytes: number): number {
 }
 
 /** A store on a disk whose every step takes a turn of the event loop. */
-async function openLog() {
+async function openLog(isLasting = false) {
   const disk = {
     isDead: false,
     stepCount: 0,
@@ -45,6 +46,7 @@ async function openLog() {
   const snapshotFiles = simulatedFiles(seededRandom(1)).attach(disk);
   const options = { path: 'simulated', segmentBytes, snapshotFiles };
   const wal = segmentWal({ ...options, files: files.attach(disk) });
+  if (isLasting) wal._allowLastingLogs?.();
   await wal.open();
   const logs = new Map<number, { compacted: number; last: number }>();
   const logOf = (id: number) => logs.get(id) ?? { compacted: 0, last: 0 };
@@ -73,6 +75,12 @@ async function openLog() {
       });
       await write(id, Array.from({ length: count }, runOf));
       logs.set(id, { compacted, last: last + count });
+    },
+    /** Removes the first entries of a log. */
+    async trim(id: number, count: number) {
+      const { compacted, last } = logOf(id);
+      await write(id, [compactionPart(id, compacted + count)]);
+      logs.set(id, { compacted: compacted + count, last });
     },
     async compact(id: number, data?: Uint8Array) {
       const { last: index } = logOf(id);
@@ -116,36 +124,45 @@ async function openLog() {
   };
 }
 
+/** Runs a test without and with lasting logs, which change the choice of the segment to free. */
+function testBothWays(name: string, run: (isLasting: boolean) => Promise<void>): void {
+  test(name, () => run(false));
+  test(`with lasting logs, ${name}`, () => run(true));
+}
+
 /** A log whose oldest segments are wholly live, followed by `deadCount` that are about to die. */
-async function behindQuietPartition(liveCount: number, deadCount: number) {
-  const log = await openLog();
+async function behindQuietPartition(liveCount: number, deadCount: number, isLasting = false) {
+  const log = await openLog(isLasting);
   for (let count = 0; count < 4 * liveCount; count++) await log.append(2, 4);
   for (let count = 0; count < 4 * deadCount; count++) await log.append(1, 4);
   return log;
 }
 
 for (const seed of seedsOf(4, 200)) {
-  test(`large batches beside quiet partitions fit on a disk of the documented size (seed ${seed}) (slow)`, async () => {
-    const random = seededRandom(seed);
-    const log = await openLog();
-    for (let count = 20 + random.below(60); count > 0; count--)
-      await log.append(2 + random.below(3), 1 + random.below(8));
-    const batchCountMax = 4 + random.below(12);
-    const liveBytesMax = log.liveBytes() + 4 * batchCountMax * entryBytes;
-    log.files.capacityBytes = boundFor(liveBytesMax) + segmentBytes + freeBytesMin;
-    for (let count = 1; count <= 200; count++) {
-      await log.append(1, 1 + random.below(batchCountMax));
-      if (count % 4 === 0) await log.compact(1);
-      assert.ok(log.files.usedBytes() <= boundFor(liveBytesMax), `batch ${count}`);
-    }
-    await log.rest();
-    assert.ok(log.files.usedBytes() <= boundFor(log.liveBytes()));
-    await log.checkAfterRestart();
-  });
+  testBothWays(
+    `large batches beside quiet partitions fit on a disk of the documented size (seed ${seed}) (slow)`,
+    async (isLasting) => {
+      const random = seededRandom(seed);
+      const log = await openLog(isLasting);
+      for (let count = 20 + random.below(60); count > 0; count--)
+        await log.append(2 + random.below(3), 1 + random.below(8));
+      const batchCountMax = 4 + random.below(12);
+      const liveBytesMax = log.liveBytes() + 4 * batchCountMax * entryBytes;
+      log.files.capacityBytes = boundFor(liveBytesMax) + segmentBytes + freeBytesMin;
+      for (let count = 1; count <= 200; count++) {
+        await log.append(1, 1 + random.below(batchCountMax));
+        if (count % 4 === 0) await log.compact(1);
+        assert.ok(log.files.usedBytes() <= boundFor(liveBytesMax), `batch ${count}`);
+      }
+      await log.rest();
+      assert.ok(log.files.usedBytes() <= boundFor(log.liveBytes()));
+      await log.checkAfterRestart();
+    },
+  );
 }
 
-test('a compaction frees the space although no batch follows it', async () => {
-  const log = await behindQuietPartition(2, 20);
+testBothWays('a compaction frees the space although no batch follows it', async (isLasting) => {
+  const log = await behindQuietPartition(2, 20, isLasting);
   await log.compact(1);
   await log.rest();
   assert.ok(log.files.usedBytes() <= boundFor(log.liveBytes()), `${log.files.usedBytes()} bytes`);
@@ -160,53 +177,59 @@ test('a batch waits for its share of the cleaning, and not for all of it', async
   await log.checkAfterRestart();
 });
 
-test('batches leave the cleaner the room to copy a segment', async () => {
-  const log = await behindQuietPartition(2, 2);
+testBothWays('batches leave the cleaner the room to copy a segment', async (isLasting) => {
+  const log = await behindQuietPartition(2, 2, isLasting);
   await log.rest();
   log.files.capacityBytes = log.files.usedBytes() + freeBytesMin + segmentBytes - 1;
   await assert.rejects(log.append(1, 1), { code: 'DISK_FULL' });
   await log.checkAfterRestart();
 });
 
-test('a store that has filled its disk frees itself, if the disk has room for one segment', async () => {
-  const log = await behindQuietPartition(3, 20);
-  await log.compact(1);
-  await log.wal.close();
-  log.files.capacityBytes = log.files.usedBytes() + segmentBytes;
-  await log.wal.open();
-  await assert.rejects(
-    log.append(1, 1),
-    (error) => isKommanderError(error, 'DISK_FULL') && /needs \d+/.test(error.message),
-  );
-  await log.rest();
-  assert.ok(log.files.usedBytes() <= boundFor(log.liveBytes()), `${log.files.usedBytes()} bytes`);
-  await log.checkAfterRestart();
-});
+testBothWays(
+  'a store that has filled its disk frees itself, if the disk has room for one segment',
+  async (isLasting) => {
+    const log = await behindQuietPartition(3, 20, isLasting);
+    await log.compact(1);
+    await log.wal.close();
+    log.files.capacityBytes = log.files.usedBytes() + segmentBytes;
+    await log.wal.open();
+    await assert.rejects(
+      log.append(1, 1),
+      (error) => isKommanderError(error, 'DISK_FULL') && /needs \d+/.test(error.message),
+    );
+    await log.rest();
+    assert.ok(log.files.usedBytes() <= boundFor(log.liveBytes()), `${log.files.usedBytes()} bytes`);
+    await log.checkAfterRestart();
+  },
+);
 
-test('an idle store comes to rest although copying cannot free its dead space', async () => {
-  const log = await openLog();
-  // Metadata counts as dead, and must be copied again and again.
-  for (let count = 0; count < 24; count++) {
-    const meta = new Map([[`key ${count}`, new Uint8Array(10_000)]]);
-    await log.wal.write({ writes: [], meta, sync: true });
-  }
-  await log.rest();
-  await log.wal.close();
-  assert.equal((await log.wal.open()).meta.size, 24);
-  await log.wal.close();
-});
+testBothWays(
+  'an idle store comes to rest although copying cannot free its dead space',
+  async (isLasting) => {
+    const log = await openLog(isLasting);
+    // Metadata counts as dead, and must be copied again and again.
+    for (let count = 0; count < 24; count++) {
+      const meta = new Map([[`key ${count}`, new Uint8Array(10_000)]]);
+      await log.wal.write({ writes: [], meta, sync: true });
+    }
+    await log.rest();
+    await log.wal.close();
+    assert.equal((await log.wal.open()).meta.size, 24);
+    await log.wal.close();
+  },
+);
 
 /** Too little of it is dead for a disk with ample space. */
-async function withFewDeadFiles() {
-  const log = await behindQuietPartition(12, 6);
+async function withFewDeadFiles(isLasting = false) {
+  const log = await behindQuietPartition(12, 6, isLasting);
   await log.compact(1);
   await log.rest();
   assert.ok(log.files.contents().has('0000000001.segment'));
   return log;
 }
 
-test('dead files are freed before the disk refuses a batch (slow)', async () => {
-  const log = await withFewDeadFiles();
+testBothWays('dead files are freed before the disk refuses a batch (slow)', async (isLasting) => {
+  const log = await withFewDeadFiles(isLasting);
   log.leaveRoom(2 * segmentBytes);
   for (let count = 0; count < 200; count++) {
     await log.append(1, 2);
@@ -238,50 +261,62 @@ test('a sweep takes no room from batches, while it runs or afterwards (slow)', a
   }
 });
 
-test('a batch that is too large for the disk has the dead files freed', async () => {
-  const log = await withFewDeadFiles();
-  log.leaveRoom(3 * segmentBytes);
-  await assert.rejects(log.append(1, 64), { code: 'DISK_FULL' });
-  await log.rest();
-  await log.append(1, 64);
-  await log.checkAfterRestart();
-});
+testBothWays(
+  'a batch that is too large for the disk has the dead files freed',
+  async (isLasting) => {
+    const log = await withFewDeadFiles(isLasting);
+    log.leaveRoom(3 * segmentBytes);
+    await assert.rejects(log.append(1, 64), { code: 'DISK_FULL' });
+    await log.rest();
+    await log.append(1, 64);
+    await log.checkAfterRestart();
+  },
+);
 
-test('a snapshot that is too large for the disk has the dead files freed', async () => {
-  const log = await withFewDeadFiles();
-  log.leaveRoom(3 * segmentBytes);
-  await assert.rejects(log.storeSnapshot(2 * smallSnapshotBytes), { code: 'DISK_FULL' });
-  await log.append(1, 1);
-  await log.rest();
-  await log.storeSnapshot(2 * smallSnapshotBytes);
-});
+testBothWays(
+  'a snapshot that is too large for the disk has the dead files freed',
+  async (isLasting) => {
+    const log = await withFewDeadFiles(isLasting);
+    log.leaveRoom(3 * segmentBytes);
+    await assert.rejects(log.storeSnapshot(2 * smallSnapshotBytes), { code: 'DISK_FULL' });
+    await log.append(1, 1);
+    await log.rest();
+    await log.storeSnapshot(2 * smallSnapshotBytes);
+  },
+);
 
-test('a disk that refuses entries takes a small snapshot and its base', async () => {
-  const log = await behindQuietPartition(0, 6);
-  await log.rest();
-  log.leaveRoom(-2 * segmentBytes);
-  await assert.rejects(log.append(1, 1), { code: 'DISK_FULL' });
-  await assert.rejects(log.storeSnapshot(smallSnapshotBytes), { code: 'DISK_FULL' });
-  await log.storeSnapshot(smallSnapshotBytes / 2);
-  await log.compact(1, new Uint8Array(100));
-  await log.rest();
-  await log.append(1, 1);
-  await log.checkAfterRestart();
-});
+testBothWays(
+  'a disk that refuses entries takes a small snapshot and its base',
+  async (isLasting) => {
+    const log = await behindQuietPartition(0, 6, isLasting);
+    await log.rest();
+    log.leaveRoom(-2 * segmentBytes);
+    await assert.rejects(log.append(1, 1), { code: 'DISK_FULL' });
+    await assert.rejects(log.storeSnapshot(smallSnapshotBytes), { code: 'DISK_FULL' });
+    await log.storeSnapshot(smallSnapshotBytes / 2);
+    await log.compact(1, new Uint8Array(100));
+    await log.rest();
+    await log.append(1, 1);
+    await log.checkAfterRestart();
+  },
+);
 
-test('a store that refuses batches comes to rest although copying cannot free its dead space', async () => {
-  const log = await openLog();
-  for (let count = 0; count < 24; count++) {
-    const meta = new Map([[`key ${count}`, new Uint8Array(10_000)]]);
-    await log.wal.write({ writes: [], meta, sync: true });
-  }
-  await log.rest();
-  log.leaveRoom(-8 * segmentBytes);
-  await assertRefusalsAreFree(log);
-});
+testBothWays(
+  'a store that refuses batches comes to rest although copying cannot free its dead space',
+  async (isLasting) => {
+    const log = await openLog(isLasting);
+    for (let count = 0; count < 24; count++) {
+      const meta = new Map([[`key ${count}`, new Uint8Array(10_000)]]);
+      await log.wal.write({ writes: [], meta, sync: true });
+    }
+    await log.rest();
+    log.leaveRoom(-8 * segmentBytes);
+    await assertRefusalsAreFree(log);
+  },
+);
 
-test('a full store without a dead file copies nothing', async () => {
-  const log = await behindQuietPartition(6, 0);
+testBothWays('a full store without a dead file copies nothing', async (isLasting) => {
+  const log = await behindQuietPartition(6, 0, isLasting);
   await log.rest();
   log.leaveRoom(-2 * segmentBytes);
   const { stepCount } = log.disk;
@@ -291,8 +326,8 @@ test('a full store without a dead file copies nothing', async () => {
   await log.wal.close();
 });
 
-test('a store does not try again and again to copy what cannot fit', async () => {
-  const log = await withFewDeadFiles();
+testBothWays('a store does not try again and again to copy what cannot fit', async (isLasting) => {
+  const log = await withFewDeadFiles(isLasting);
   await log.wal.close();
   const { files } = log;
   // Only the segments stay, and the last of them is too short for the oldest.
@@ -315,12 +350,68 @@ async function assertRefusalsAreFree(log: Awaited<ReturnType<typeof openLog>>): 
   await log.checkAfterRestart();
 }
 
-test('after a sync of the cleaner has failed, nothing is synced any more', async () => {
-  const log = await behindQuietPartition(0, 10);
+testBothWays(
+  'after a sync of the cleaner has failed, nothing is synced any more',
+  async (isLasting) => {
+    const log = await behindQuietPartition(0, 10, isLasting);
+    await log.compact(1);
+    const { syncCount } = log.disk;
+    log.disk.failingStep = 'sync';
+    await assert.rejects(log.append(1, 1), { code: 'WAL_FAILED' });
+    await log.wal.close();
+    assert.equal(log.disk.syncCount, syncCount + 1);
+  },
+);
+
+/** What a lasting log does for every twelve short-lived entries, and how often it may be copied. */
+const lastingLoads = {
+  rests: { appendedCount: 0, trimmedCount: 0, copiesMax: 0.1 },
+  'grows among short-lived entries': { appendedCount: 1, trimmedCount: 0, copiesMax: 3 },
+  'is trimmed as it grows': { appendedCount: 1, trimmedCount: 1, copiesMax: 3 },
+};
+for (const [what, { appendedCount, trimmedCount, copiesMax }] of Object.entries(lastingLoads)) {
+  test(`a lasting log that ${what} is seldom copied, and the files keep their bound (slow)`, async () => {
+    const log = await behindQuietPartition(20, 0, true);
+    const [keptCount, roundCount] = [20 * 16, 600];
+    for (let round = 0; round < roundCount; round++) {
+      for (let count = 0; count < 3; count++) await log.append(1, 4);
+      if (appendedCount > 0) await log.append(2, appendedCount);
+      if (trimmedCount > 0) await log.trim(2, trimmedCount);
+      assert.ok(log.files.usedBytes() <= boundFor(log.liveBytes()), `round ${round}`);
+      await log.compact(1);
+    }
+    const lastingCount = keptCount + roundCount * appendedCount;
+    const copiedCount = log.wal.stats().bytesWritten / entryBytes - log.wal.stats().entryCount;
+    assert.ok(copiedCount <= copiesMax * lastingCount, `${copiedCount / lastingCount} times`);
+    await log.checkAfterRestart();
+  });
+}
+
+test('a sweep leaves the full segments of a lasting log where they are (slow)', async () => {
+  const log = await behindQuietPartition(40, 6, true);
+  await log.rest();
+  log.leaveRoom(segmentBytes);
+  const { bytesWritten } = log.wal.stats();
   await log.compact(1);
-  const { syncCount } = log.disk;
-  log.disk.failingStep = 'sync';
-  await assert.rejects(log.append(1, 1), { code: 'WAL_FAILED' });
-  await log.wal.close();
-  assert.equal(log.disk.syncCount, syncCount + 1);
+  await log.rest();
+  await log.append(1, 1);
+  assert.ok(log.wal.stats().bytesWritten - bytesWritten < 2 * segmentBytes);
+  await log.checkAfterRestart();
+});
+
+test('segments full of metadata do not keep a store with lasting logs from freeing others (slow)', async () => {
+  const log = await openLog(true);
+  for (let count = 0; count < 100; count++) {
+    const meta = new Map([[`key ${count}`, new Uint8Array(3_000)]]);
+    await log.wal.write({ writes: [], meta, sync: true });
+  }
+  for (let round = 0; round < 100; round++) {
+    await log.append(2, 1);
+    await log.append(1, 12);
+    await log.compact(1);
+  }
+  await log.rest();
+  assert.ok(log.files.contents().has('0000000002.segment'));
+  assert.ok(log.files.usedBytes() <= boundFor(log.liveBytes() + 100 * 3_000));
+  await log.checkAfterRestart();
 });

@@ -1,9 +1,9 @@
 // Frees the disk space of the segment store. The logs of all partitions share one series of
-// append-only files (segments), which can be removed only from oldest to newest. A record is dead
-// once it is compacted or replaced, and live until then. Without this file, a few live records of a
-// rarely written partition would keep old segments on the disk forever.
+// append-only files (segments), which can be removed only as a whole. A record is dead once it is
+// compacted or replaced, and live until then. Without this file, a few live records of a rarely
+// written partition would keep old segments on the disk forever.
 //
-// When too much of the data is dead, the oldest segment becomes the victim. Its live records, the
+// When too much of the data is dead, one segment becomes the victim. Its live records, the
 // survivors, are copied to the newest segment in short batches, which take turns with the callers'
 // batches. When the last copy is synced, the victim is retired: its file is removed, or kept as the
 // spare, which a later segment reuses. This goes on in the background until enough is freed.
@@ -11,25 +11,27 @@
 
 import { must } from '../../base/assert.ts';
 import { isKommanderError } from '../../base/errors.ts';
-import { decodeRun } from '../../ports/run.ts';
+import { decodeRun, readRunHeader } from '../../ports/run.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { decodeOrThrowCorrupt } from '../engine/damage.ts';
 import { decodeBase, encodeCompactionMark, encodeHardState } from '../engine/record.ts';
-import { runOf } from '../engine/run-index.ts';
+import { positionsOf, runOf } from '../engine/run-index.ts';
+import { shortenedRun } from '../engine/run-rows.ts';
 import type { StoreEvents } from '../engine/store-shell.ts';
 import { readingAhead } from '../files/files.ts';
 import { appendBatch } from './append.ts';
 import {
   behindBytesAfter,
   type CleaningNeed,
-  isCleaningDue,
   newCleaningNeed,
+  nextVictim,
   noteChanged,
   noteCopied,
 } from './cleaning-need.ts';
 import { segmentName } from './names.ts';
 import { metadataRecord, recordBytes, StreamKind, type StreamRecord } from './record.ts';
-import { prepareAhead, retireOldest, spaceNeededFor } from './room.ts';
+import { retireBetween, retireOldest } from './retire.ts';
+import { prepareAhead, roomBytesMaxOf, spaceNeededFor } from './room.ts';
 import { readFrom, type Segment, type SegmentStore, syncLast } from './store.ts';
 
 /** Bytes that are copied in one batch: as many as the cleaner is behind, within these limits. */
@@ -54,6 +56,12 @@ interface Move {
   readonly bytes: Uint8Array;
 }
 
+/** A victim, and its survivors that are not copied yet. The last element is next. */
+interface Emptying {
+  readonly victim: Segment;
+  readonly survivors: Survivor[];
+}
+
 export interface Cleaner {
   /** The loop, while it runs. It never rejects. */
   running: Promise<void> | undefined;
@@ -61,10 +69,9 @@ export interface Cleaner {
   isStopped: boolean;
   /** The end of the last write that has asked for its turn. It rejects if a write has failed. */
   lastTurn: Promise<unknown>;
-  /** The survivors of the oldest segment that are not copied yet. The last element is next. */
-  survivors: Survivor[] | undefined;
+  emptying: Emptying | undefined;
   /** Copying a damaged survivor would hide the damage, so its segment stays while it is needed. */
-  damagedSurvivor: Survivor | undefined;
+  readonly damagedSurvivors: Map<Segment, Survivor>;
   /** How far the loop is behind the batches. A batch waits while this exceeds a segment. */
   behindBytes: number;
   /** Wakes the batch that waits. */
@@ -86,8 +93,8 @@ export function newCleaner(store: SegmentStore): Cleaner {
     running: undefined,
     isStopped: false,
     lastTurn: Promise.resolve(),
-    survivors: undefined,
-    damagedSurvivor: undefined,
+    emptying: undefined,
+    damagedSurvivors: new Map(),
     behindBytes: 0,
     onProgress: undefined,
     need: newCleaningNeed(store),
@@ -102,7 +109,7 @@ export function noteBatch(
 ): number {
   const changedBytes = batch.writtenBytes + Math.max(0, batch.liveBytesBefore - store.liveBytes);
   noteChanged(store, cleaner.need, changedBytes);
-  cleaner.behindBytes = behindBytesAfter(store, cleaner.behindBytes, batch.writtenBytes);
+  cleaner.behindBytes = behindBytesAfter(store, cleaner, batch.writtenBytes);
   const { writtenBytes } = cleaner;
   cleaner.writtenBytes = 0;
   return writtenBytes;
@@ -112,7 +119,8 @@ export function noteBatch(
 export function startCleaning(open: CleanedStore): void {
   const { cleaner } = open;
   if (cleaner.running !== undefined) return;
-  if (isWorthCleaning(open)) cleaner.running = clean(open);
+  const victim = victimOf(open);
+  if (victim !== undefined) cleaner.running = clean(open, victim);
   else cleaner.behindBytes = 0;
 }
 
@@ -145,11 +153,12 @@ function inTurn<Result>(cleaner: Cleaner, write: () => Promise<Result>): Promise
 }
 
 /** The loop. On a full disk it ends, and the next batch starts it again, even if it is refused. */
-async function clean(open: CleanedStore): Promise<void> {
+async function clean(open: CleanedStore, first: Segment): Promise<void> {
   const { cleaner, events } = open;
   try {
-    do await freeOldest(open);
-    while (isWorthCleaning(open));
+    let victim: Segment | undefined = first;
+    do victim = (await freeSegment(open, victim)) ? victimOf(open) : victimWithoutTombstone(open);
+    while (victim !== undefined);
   } catch (error) {
     if (!isKommanderError(error, 'DISK_FULL')) events.failed(error);
   }
@@ -163,45 +172,71 @@ function noteProgress(cleaner: Cleaner, bytes: number): void {
   cleaner.onProgress = undefined;
 }
 
-function isWorthCleaning({ segments: store, cleaner }: CleanedStore): boolean {
-  const { segments } = store;
-  const oldest = segments[0];
-  if (oldest === undefined || segments.length < 2 || cleaner.isStopped) return false;
-  const { damagedSurvivor } = cleaner;
-  if (damagedSurvivor !== undefined && isAlive(store, damagedSurvivor, oldest.number)) return false;
-  return isCleaningDue(store, cleaner.need);
+function victimOf(open: CleanedStore): Segment | undefined {
+  const { segments: store, cleaner } = open;
+  if (store.segments.length < 2 || cleaner.isStopped) return undefined;
+  return nextVictim(store, cleaner.need, damagedSegments(open));
 }
 
-/** Retires the oldest segment, unless the cleaner is stopped or meets damage. @throws DISK_FULL */
-async function freeOldest(open: CleanedStore): Promise<void> {
+/** The oldest segment needs no new file, so it may free a disk that has no block left. */
+function victimWithoutTombstone(open: CleanedStore): Segment | undefined {
   const { segments: store, cleaner } = open;
-  const victim = must(store.segments[0], 'a store that is worth cleaning has segments');
+  const oldest = must(store.segments[0], 'a segment precedes the victim');
+  if (cleaner.isStopped || damagedSegments(open).includes(oldest)) return undefined;
+  return oldest.liveBytes <= roomBytesMaxOf(store) ? oldest : undefined;
+}
+
+const noSegments: readonly Segment[] = [];
+
+/** The segments in which a damaged record is still needed. */
+function damagedSegments({ segments: store, cleaner }: CleanedStore): readonly Segment[] {
+  const { damagedSurvivors } = cleaner;
+  if (damagedSurvivors.size === 0) return noSegments;
+  for (const [segment, survivor] of damagedSurvivors)
+    if (!isAlive(store, survivor, segment.number)) damagedSurvivors.delete(segment);
+  return [...damagedSurvivors.keys()];
+}
+
+/**
+ * Retires the segment, unless the cleaner is stopped or meets damage.
+ *
+ * @returns false if the disk had no space for its tombstone
+ * @throws DISK_FULL it had none for the copies
+ */
+async function freeSegment(open: CleanedStore, victim: Segment): Promise<boolean> {
+  const { segments: store, cleaner } = open;
   const deadBytes = victim.byteLength - victim.liveBytes;
-  cleaner.survivors ??= survivorsOf(store, victim);
-  cleaner.damagedSurvivor = undefined;
-  const { survivors } = cleaner;
+  if (cleaner.emptying?.victim !== victim)
+    cleaner.emptying = { victim, survivors: survivorsOf(store, victim) };
+  const { emptying } = cleaner;
   // Many survivors share one read, because on a busy node each read takes a turn of the event loop.
   const read = readingAhead((range) => readFrom(store, victim.number, range), movedBytesMax);
-  while (survivors.length > 0) {
-    const { moves, restCount } = await readMoves(open, read);
-    if (cleaner.isStopped || cleaner.damagedSurvivor !== undefined) return;
-    await inTurn(cleaner, () => writeCopies(open, copiesOf(store, moves, victim.number)));
-    survivors.length = restCount;
+  while (emptying.survivors.length > 0) {
+    const { moves, restCount } = await readMoves(open, emptying, read);
+    if (cleaner.isStopped || cleaner.damagedSurvivors.has(victim)) return true;
+    await inTurn(cleaner, () => writeCopies(open, victim, copiesOf(store, moves, victim.number)));
+    emptying.survivors.length = restCount;
   }
-  let retiring: Promise<void> | undefined;
+  let retiring: Promise<boolean> | undefined;
   while (retiring === undefined && !cleaner.isStopped) {
     await inTurn(cleaner, async () => {
       const pinned = pinnedRecords(store, victim.number, movedBytesOf(open));
-      await writeCopies(open, pinned.records);
+      await writeCopies(open, victim, pinned.records);
       if (pinned.hasMore) return;
-      await recordFreed(store, victim);
-      cleaner.survivors = undefined;
+      const isOldest = victim === store.segments[0];
+      beginWrite(store);
+      if (isOldest) await recordOldestFreed(store);
+      if (store.syncedBatch < store.lastBatch) await syncLast(store);
+      cleaner.emptying = undefined;
       // Batches need not wait for the removal, which waits for the reads of the file.
-      retiring = retireOldest(store, cleaner.need.sweep === undefined);
+      const mayKeepFile = cleaner.need.sweep === undefined;
+      retiring = isOldest
+        ? retireOldest(store, mayKeepFile).then(() => true)
+        : retireBetween(store, victim, mayKeepFile);
     });
   }
   noteProgress(cleaner, deadBytes);
-  await retiring;
+  return (await retiring) ?? true;
 }
 
 function movedBytesOf({ segments: store, cleaner }: CleanedStore): number {
@@ -238,11 +273,11 @@ function survivorsOf(
 /** Reads the next survivors, up to a damaged one. `restCount` survivors come after them. */
 async function readMoves(
   open: CleanedStore,
+  { victim, survivors }: Emptying,
   read: ReturnType<typeof readingAhead>,
 ): Promise<{ readonly moves: readonly Move[]; readonly restCount: number }> {
   const { segments: store, cleaner, events } = open;
-  const { number } = must(store.segments[0], 'the victim is the oldest segment');
-  const survivors = must(cleaner.survivors, 'they are listed first');
+  const { number } = victim;
   const moves: Move[] = [];
   let restCount = survivors.length;
   for (let leftBytes = movedBytesOf(open); leftBytes > 0 && restCount > 0; restCount--) {
@@ -253,7 +288,7 @@ async function readMoves(
       checkSurvivor(survivor, bytes, segmentName(number));
     } catch (error) {
       if (!isKommanderError(error, 'WAL_CORRUPT')) throw error;
-      cleaner.damagedSurvivor = survivor;
+      cleaner.damagedSurvivors.set(victim, survivor);
       events.damaged(survivor.partitionId, error);
       break;
     }
@@ -282,19 +317,33 @@ function copiesOf(
 ): StreamRecord[] {
   return moves
     .filter(({ survivor }) => isAlive(store, survivor, segmentNumber))
-    .map(({ survivor: { kind, partitionId }, bytes: body }) => ({
-      kind,
-      partitionId,
-      body,
-      isMoved: kind === StreamKind.run,
-    }));
+    .map((move) => {
+      const { kind, partitionId } = move.survivor;
+      const isMoved = kind === StreamKind.run;
+      const body = isMoved && store.hasLastingLogs ? withoutReplaced(store, move) : move.bytes;
+      return { kind, partitionId, body, isMoved };
+    });
+}
+
+/** A run without its overwritten end, because the copy may outlast all that shows that end. */
+function withoutReplaced(store: SegmentStore, { survivor, bytes }: Move): Uint8Array {
+  const { partitionId, index } = survivor;
+  const { runs, stored } = must(store.partitions.get(partitionId), 'partitions stay');
+  const { end } = positionsOf(runs, { fromIndex: index, endIndex: index + 1 });
+  const endIndex = runs.columns.firstIndex[end] ?? stored.lastIndex + 1;
+  const isWhole = index + readRunHeader(bytes).entryCount <= endIndex;
+  return isWhole ? bytes : shortenedRun(decodeRun(bytes), endIndex);
 }
 
 /** @throws DISK_FULL */
-async function writeCopies(open: CleanedStore, records: readonly StreamRecord[]): Promise<void> {
+async function writeCopies(
+  open: CleanedStore,
+  victim: Segment,
+  records: readonly StreamRecord[],
+): Promise<void> {
   const { segments: store, cleaner, events } = open;
   if (records.length === 0) return;
-  const restBytes = must(store.segments[0], 'the victim is the oldest segment').liveBytes;
+  const restBytes = victim.liveBytes;
   // The reserve is for votes, so it is lent only to copies that are about to free a segment.
   const need = spaceNeededFor(records, false);
   beginWrite(store);
@@ -306,12 +355,10 @@ async function writeCopies(open: CleanedStore, records: readonly StreamRecord[])
   noteProgress(cleaner, byteLength);
 }
 
-/** Says durably that the victim is not needed, so that its absence is no loss. @throws DISK_FULL */
-async function recordFreed(store: SegmentStore, victim: Segment): Promise<void> {
-  store.oldestNeeded = victim.number + 1;
-  beginWrite(store);
+/** Says that the oldest segment is not needed, so that its absence is no loss. @throws DISK_FULL */
+async function recordOldestFreed(store: SegmentStore): Promise<void> {
+  store.oldestNeeded = must(store.segments[1], 'the last segment is written').number;
   await appendBatch(store, [], spaceNeededFor([], true));
-  await syncLast(store);
 }
 
 /** The cleaner writes outside of any call, so it checks the lock of the directory itself. */

@@ -8,6 +8,7 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import { assertEntries, lastingBatch } from '../../../test/support/lasting-logs.ts';
 import { seedsOf } from '../../../test/support/test-size.ts';
 import { isKommanderError } from '../../base/errors.ts';
 import { type Random, seededRandom } from '../../base/random.ts';
@@ -16,8 +17,6 @@ import {
   contentsOf,
   copyModel,
   emptyModel,
-  entryText,
-  lastIndexOf,
   randomBatch,
   type WalModel,
   writeToModel,
@@ -71,15 +70,19 @@ function owner(
   };
 }
 
+const cases = [false, true].flatMap((isLasting) => seeds.map((seed) => ({ isLasting, seed })));
+
 describe('segment engine after a power loss', () => {
-  for (const seed of seeds) {
-    test(`has what was acknowledged, and nothing else than what was written (seed ${seed}) (slow)`, async () => {
+  for (const { isLasting, seed } of cases) {
+    const logs = isLasting ? ', beside lasting logs' : '';
+    test(`has what was acknowledged, and nothing else than what was written${logs} (seed ${seed}) (slow)`, async () => {
       const random = seededRandom(seed);
       const files = simulatedFiles(random);
       let models: WalModel[] = [emptyModel()];
       for (let life = 0; life < livesPerSeed; life++) {
-        const stepsMax = life === livesPerSeed - 1 ? Number.POSITIVE_INFINITY : random.below(400);
-        models = await live(files, { seed: random.below(1_000_000), stepsMax, models });
+        const isLast = life === livesPerSeed - 1;
+        const stepsMax = isLast ? Number.POSITIVE_INFINITY : random.below(isLasting ? 1_500 : 400);
+        models = await live(files, { seed: random.below(1_000_000), stepsMax, models, isLasting });
         if (random.below(4) > 0) files.losePower();
       }
     });
@@ -92,18 +95,20 @@ async function live(
   life: {
     readonly seed: number;
     readonly stepsMax: number;
+    readonly isLasting: boolean;
     readonly models: readonly WalModel[];
   },
 ): Promise<WalModel[]> {
   const random = seededRandom(life.seed);
   const process = owner(seededRandom(life.seed + 1), life.stepsMax);
   const wal = segmentWal({ path: 'simulated', segmentBytes, files: files.attach(process) });
+  if (life.isLasting) wal._allowLastingLogs?.();
   let possible = [...life.models];
   const run = async (): Promise<void> => {
     const contents = await wal.open();
     const found = possible.findLast((model) => isSame(contents, model));
     assert.ok(found !== undefined, 'what is there is what was there after one of the batches');
-    await checkEntries(wal, found);
+    await assertEntries(wal, found);
     possible = [found];
     let model = found;
     const tightCount = random.below(2) * (1 + random.below(8));
@@ -111,7 +116,9 @@ async function live(
       files.capacityBytes = files.usedBytes() + random.below(2) * random.below(freeBytesMin);
     for (let count = 0; count < batchesMax; count++) {
       if (count === tightCount) files.capacityBytes = Number.POSITIVE_INFINITY;
-      const batch = randomBatch(random, model, random.below(8) === 0 ? 4_000 : 400);
+      const batch = life.isLasting
+        ? lastingBatch(random, model, count)
+        : randomBatch(random, model, random.below(8) === 0 ? 4_000 : 400);
       const next = copyModel(model);
       writeToModel(next, batch);
       possible.push(next);
@@ -121,7 +128,7 @@ async function live(
       }
       model = next;
       if (batch.sync) possible = [model];
-      if (random.below(20) === 0) await checkEntries(wal, model);
+      if (random.below(20) === 0) await assertEntries(wal, model);
     }
     await wal.close();
     possible = [model];
@@ -148,15 +155,5 @@ function isSame(contents: WalContents, model: WalModel): boolean {
     return true;
   } catch {
     return false;
-  }
-}
-
-async function checkEntries(wal: Wal, model: WalModel): Promise<void> {
-  for (const [partitionId, partition] of model.partitions) {
-    const fromIndex = partition.compactedIndex + 1;
-    const endIndex = lastIndexOf(partition) + 1;
-    if (fromIndex === endIndex) continue;
-    const range = { partitionId, fromIndex, endIndex, bytesMax: Number.POSITIVE_INFINITY };
-    assert.deepEqual((await wal.read(range)).map(entryText), partition.entries.map(entryText));
   }
 }

@@ -2,12 +2,14 @@
 // (`open.ts`) and `wal verify` (`reader.ts`) both decide by these functions.
 //
 // No crash has such an effect: a file has its full size, durably, before it gets the name of a
-// segment, and it is removed only after a synced record has said that it is no longer needed.
+// segment, and it is removed only after a synced record or a tombstone has said that it is no
+// longer needed.
 
 import { ByteReader } from '../../base/bytes.ts';
 import { usedName } from '../files/files.ts';
-import { firstNumber, segmentName, segmentNumberOf } from './names.ts';
+import { firstNumber, segmentName, segmentNumberOf, tombstoneName } from './names.ts';
 import { type ReadRecord, recordHeaderBytes, StreamKind, tryReadRecord } from './record.ts';
+import type { Tombstone } from './tombstone.ts';
 
 /** What is wrong with a file. */
 export interface Loss {
@@ -48,6 +50,25 @@ export function lostFile(
 
 export function missingFile(number: number): Loss {
   return { what: 'the file is missing', file: segmentName(number) };
+}
+
+/** The loss of records before a tombstone. @param crc that of the last record before it */
+export function lostBefore(tombstone: Tombstone, crc: number | undefined): Loss | undefined {
+  if (crc === tombstone.previousCrc) return undefined;
+  const what = `its records do not lead up to ${tombstoneName(tombstone)}`;
+  return { what, file: segmentName(tombstone.firstNumber - 1) };
+}
+
+/** The loss of the batches that have the copies from the removed segments. */
+export function lostCopies(
+  tombstones: readonly Tombstone[],
+  last: { readonly number: number; readonly lastBatch: number } | undefined,
+): Loss | undefined {
+  const { number = 0, lastBatch = 0 } = last ?? {};
+  const witness = tombstones.findLast(({ syncedBatch }) => syncedBatch > lastBatch);
+  if (witness === undefined) return undefined;
+  const what = `the log ends before a batch that was synced, according to ${tombstoneName(witness)}`;
+  return { what, file: segmentName(Math.max(number, witness.lastNumber + 1)) };
 }
 
 /** The number of the oldest needed segment after this record, if it was `before` until then. */

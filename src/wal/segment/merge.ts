@@ -23,6 +23,7 @@ import {
   type SegmentSummary,
   type SummaryRun,
 } from './summary.ts';
+import { type Cuts, noteCut, type Tombstone, wholeLogCut } from './tombstone.ts';
 
 export interface SummedSegment {
   readonly number: number;
@@ -46,19 +47,48 @@ export interface MergedPartition {
   runs: MergedRun[];
 }
 
-/** Adds the changes of the next segment. */
+/** Adds the changes of the next segment. @returns its cuts that have removed any entry */
 export function mergeSegment(
   partitions: Map<PartitionId, MergedPartition>,
   metadata: Map<string, PlacedMetadata>,
   { number, summary }: SummedSegment,
-): void {
+): Cuts {
   for (const [name, record] of summary.metadata) {
     if (record === undefined) metadata.delete(name);
     else metadata.set(name, { record: record.slice(), segmentNumber: number });
   }
+  const cuts: Cuts = new Map();
   for (const [partitionId, changes] of summary.partitions) {
-    mergeChanges(partitionIn(partitions, partitionId, emptyMergedPartition), changes, number);
+    const partition = partitionIn(partitions, partitionId, emptyMergedPartition);
+    // `discardedAt`: a new base in this segment has discarded the whole log before it. Otherwise
+    // the segment's own runs replace all older entries from `cutIndex` on.
+    const cutIndex = changes.discardedAt === undefined ? changes.cutIndex : wholeLogCut;
+    if (cutIndex > 0 && cutRuns(partition.runs, cutIndex)) noteCut(cuts, partitionId, cutIndex);
+    mergeChanges(partition, changes, number);
   }
+  return cuts;
+}
+
+/** Adds the changes of the next segments, which were removed. */
+export function mergeTombstone(
+  partitions: Map<PartitionId, MergedPartition>,
+  metadata: Map<string, PlacedMetadata>,
+  { cuts, removedNames }: Tombstone,
+): void {
+  for (const name of removedNames) metadata.delete(name);
+  for (const [partitionId, index] of cuts) cutRuns(partitions.get(partitionId)?.runs ?? [], index);
+}
+
+/** Removes the entries from `index` on. @returns whether there were any */
+function cutRuns(runs: MergedRun[], index: LogIndex): boolean {
+  const countBefore = runs.length;
+  runs.length = firstRunPositionFrom(runs, index);
+  const last = runs.at(-1);
+  if (last === undefined || last.firstIndex + last.entryCount <= index)
+    return runs.length < countBefore;
+  // The run that replaces its end may be gone, so the next run cannot be relied on to show it.
+  runs[runs.length - 1] = { ...last, entryCount: index - last.firstIndex };
+  return true;
 }
 
 function emptyMergedPartition(partitionId: PartitionId): MergedPartition {
@@ -78,22 +108,18 @@ function mergeChanges(
   changes: PartitionSummary,
   segmentNumber: number,
 ): void {
-  const { hardState, base, discardedAt, compaction, cutIndex, movedRuns, runs } = changes;
+  const { hardState, base, discardedAt, compaction, movedRuns, runs } = changes;
   if (hardState !== undefined) {
     partition.hardState = hardState;
     partition.hardStateAt = segmentNumber;
   }
   if (base !== undefined) partition.base = { ...base, segmentNumber };
-  // `discardedAt`: a new base in this segment has discarded the whole log before it.
-  if (discardedAt !== undefined) partition.runs = [];
   const mark = compaction ?? discardedAt;
   if (mark !== undefined) {
     partition.compaction = mark;
     partition.compactionAt = segmentNumber;
   }
-  // This segment's own `runs` replace all older entries from `cutIndex` on. `movedRuns` are the
-  // cleaner's copies of older runs.
-  if (cutIndex > 0) partition.runs.length = firstRunPositionFrom(partition.runs, cutIndex);
+  // `movedRuns` are the cleaner's copies of older runs.
   if (movedRuns.length > 0) partition.runs = withMoved(partition.runs, movedRuns, segmentNumber);
   for (const run of runs) partition.runs.push(mergedRun(run, segmentNumber));
 }

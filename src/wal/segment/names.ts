@@ -18,5 +18,30 @@ export const reserveName = 'spare.reserve';
 export const firstNumber = 1;
 
 export function segmentName(number: number): string {
-  return `${String(number).padStart(10, '0')}.segment`;
+  return `${padded(number)}.segment`;
+}
+
+/** A new file until it is complete. */
+export const draftName = 'spare.draft';
+
+/** Consecutive segments. Both numbers are inclusive. */
+export interface SegmentRange {
+  readonly firstNumber: number;
+  readonly lastNumber: number;
+}
+
+/** The name of the tombstone (`tombstone.ts`) of these segments. */
+export function tombstoneName(range: SegmentRange): string {
+  return `${padded(range.firstNumber)}-${padded(range.lastNumber)}.tombstone`;
+}
+
+/** The segments of the tombstone with this file name; undefined for other files. */
+export function tombstoneRangeOf(name: string): SegmentRange | undefined {
+  const [, first, last] = /^(\d{10})-(\d{10})\.tombstone$/.exec(name) ?? [];
+  if (first === undefined || last === undefined || first > last) return undefined;
+  return { firstNumber: Number(first), lastNumber: Number(last) };
+}
+
+function padded(number: number): string {
+  return String(number).padStart(10, '0');
 }

@@ -8,7 +8,7 @@
 // was synced. Otherwise it is a torn write, which was never acknowledged, and is dropped.
 //
 // Opening also writes. It zeroes a torn write, so that no later `open` can mistake it for new
-// records, and it rewrites the batches that are not known to be synced.
+// records, it rewrites the batches that are not known to be synced, and it removes obsolete files.
 
 import { crc32 } from 'node:zlib';
 import { must } from '../../base/assert.ts';
@@ -25,9 +25,16 @@ import {
   type StoredFile,
   usedName,
 } from '../files/files.ts';
-import { type Loss, lostFile, missingFile } from './losses.ts';
-import { finishMerge, type MergedPartition, mergeSegment, type SummedSegment } from './merge.ts';
-import { reserveName, segmentName, segmentNumberOf, spareName } from './names.ts';
+import { layoutOf, type StreamFile } from './layout.ts';
+import { type Loss, lostBefore, lostCopies, lostFile, missingFile } from './losses.ts';
+import {
+  finishMerge,
+  type MergedPartition,
+  mergeSegment,
+  mergeTombstone,
+  type SummedSegment,
+} from './merge.ts';
+import { reserveName, segmentName, spareName } from './names.ts';
 import type { PlacedMetadata, SegmentPartition } from './places.ts';
 import { beginsRecord, type ChainEnd, leftoversIn, lostBatch, scanSegment } from './scan.ts';
 import {
@@ -37,6 +44,13 @@ import {
   type SegmentSummary,
   trailerBytes,
 } from './summary.ts';
+import {
+  type Cuts,
+  decodeTombstone,
+  type SealedSegment,
+  sealedOf,
+  type Tombstone,
+} from './tombstone.ts';
 
 /** A segment that has records. */
 export interface FoundSegment extends SegmentEnd {
@@ -48,10 +62,14 @@ export interface FoundSegment extends SegmentEnd {
   readonly endOffset: number | undefined;
   /** As in `ScannedSegment`. A footer does not have it. */
   readonly oldestNeeded?: number | undefined;
+  /** These are as in `Segment`. */
+  readonly cuts: Cuts;
+  readonly sealed: SealedSegment;
+  readonly tombstone: Tombstone | undefined;
 }
 
 export interface FoundStore {
-  /** Oldest first, without gaps. */
+  /** Oldest first. */
   readonly segments: readonly FoundSegment[];
   /** A segment without records that can be used next. */
   readonly prepared: { readonly number: number; readonly byteLength: number } | undefined;
@@ -73,9 +91,10 @@ export async function findStore(files: Files): Promise<FoundStore> {
   const entries = await files.list();
   const partitions = new Map<PartitionId, MergedPartition>();
   const metadata = new Map<string, PlacedMetadata>();
-  const { segments, empty, torn } = await readSegments(files, entries, (segment) =>
-    mergeSegment(partitions, metadata, segment),
-  );
+  const { segments, empty, torn } = await readSegments(files, entries, {
+    segment: (segment) => mergeSegment(partitions, metadata, segment),
+    tombstone: (tombstone) => mergeTombstone(partitions, metadata, tombstone),
+  });
   const bases = await readBases(files, [...partitions.values()]);
   const found = Array.from(partitions, ([id, partition]) => finishMerge(partition, bases.get(id)));
   found.sort((a, b) => a.stored.partitionId - b.stored.partitionId);
@@ -93,18 +112,26 @@ interface ListedSegment {
   readonly byteLength: number;
 }
 
-function segmentsAmong(entries: readonly FileEntry[]): readonly ListedSegment[] {
-  const listed: ListedSegment[] = [];
-  for (const { name, byteLength } of entries) {
-    const number = segmentNumberOf(name);
-    if (number !== undefined) listed.push({ number, name, byteLength });
-  }
-  listed.sort((a, b) => a.number - b.number);
-  for (let i = 1; i < listed.length; i++) {
-    const number = must(listed[i - 1], 'there is one before').number + 1;
-    if (listed[i]?.number !== number) throw lossError(missingFile(number));
-  }
-  return listed;
+type ListedFile = ListedSegment & StreamFile;
+
+/** @throws WAL_CORRUPT a file between two others is missing */
+function listedFiles(stream: readonly StreamFile[], entries: readonly FileEntry[]): ListedFile[] {
+  const sizes = new Map(entries.map(({ name, byteLength }) => [name, byteLength]));
+  return stream.map((file, position) => {
+    const { firstNumber: number, name } = file;
+    const expected = (stream[position - 1]?.lastNumber ?? number - 1) + 1;
+    if (number !== expected) throwIfLost(missingFile(expected));
+    return { ...file, number, byteLength: must(sizes.get(name), 'it is listed') };
+  });
+}
+
+/** What the file of a segment says by itself. */
+type ReadSegment = Omit<FoundSegment, 'cuts' | 'sealed' | 'tombstone'>;
+
+/** Takes the changes of the files, oldest first. */
+interface Merge {
+  segment(segment: SummedSegment): Cuts;
+  tombstone(tombstone: Tombstone): void;
 }
 
 /** The first position where a record is missing although there are records after it. */
@@ -123,9 +150,10 @@ interface ChainBreak {
 async function readSegments(
   files: Files,
   entries: readonly FileEntry[],
-  merge: (segment: SummedSegment) => void,
+  merge: Merge,
 ): Promise<Pick<FoundStore, 'segments' | 'torn'> & { readonly empty: FoundStore['prepared'] }> {
-  const listed = segmentsAmong(entries);
+  const { stream, obsoleteNames } = layoutOf(entries.map(({ name }) => name));
+  const tombstones: Tombstone[] = [];
   const segments: FoundSegment[] = [];
   let chainEnd: ChainEnd = { crc: undefined, batch: undefined };
   let firstBreak: ChainBreak | undefined;
@@ -134,16 +162,32 @@ async function readSegments(
   let torn: FoundStore['torn'];
   let unsynced: Unsynced | undefined;
   const extraEmptySegments: ListedSegment[] = [];
-  for (const segment of listed) {
+  const add = (segment: ReadSegment, summary: SegmentSummary): void => {
+    const { number } = segment;
+    const cuts = merge.segment({ number, summary });
+    const last = tombstones.at(-1);
+    const tombstone = last?.lastNumber === number - 1 ? last : undefined;
+    segments.push({ ...segment, cuts, sealed: sealedOf(summary, segment), tombstone });
+    chainEnd = { crc: segment.lastCrc, batch: segment.lastBatch };
+  };
+  for (const segment of listedFiles(stream, entries)) {
+    if (segment.isTombstone) {
+      // All that precedes a tombstone was synced.
+      if (firstBreak !== undefined) throw await damageAt(files, firstBreak);
+      const tombstone = await readTombstone(files, segment);
+      throwIfLost(lostBefore(tombstone, chainEnd.crc));
+      merge.tombstone(tombstone);
+      tombstones.push(tombstone);
+      chainEnd = { crc: tombstone.lastCrc, batch: tombstone.lastBatch };
+      continue;
+    }
     const file = await files.open(segment.name, { create: false });
     try {
       const sealed =
         firstBreak === undefined ? await readSealed(file, segment, chainEnd) : undefined;
       if (sealed !== undefined) {
-        merge(sealed);
+        add({ ...sealed, summary: undefined }, sealed.summary);
         unsynced = undefined;
-        segments.push({ ...sealed, summary: undefined });
-        chainEnd = { crc: sealed.lastCrc, batch: sealed.lastBatch };
         continue;
       }
       const bytes = await file.read({ position: 0, byteLength: segment.byteLength });
@@ -151,15 +195,13 @@ async function readSegments(
         firstBreak === undefined
           ? scanSegment(bytes, { ...segment, previousEnd: chainEnd })
           : undefined;
-      if (scanned?.loss !== undefined) throw lossError(scanned.loss);
+      throwIfLost(scanned?.loss);
       const offset = scanned?.endOffset ?? 0;
       if (scanned !== undefined && offset > 0) {
         const { number, byteLength } = segment;
-        merge({ number, summary: scanned.summary });
-        segments.push({ number, byteLength, ...scanned });
+        add({ number, byteLength, ...scanned }, scanned.summary);
         const from = scanned.unsyncedOffset;
         unsynced = { name: segment.name, from, bytes: bytes.subarray(from, offset) };
-        chainEnd = { crc: scanned.lastCrc, batch: scanned.lastBatch };
       } else if (empty === undefined) {
         empty = { number: segment.number, byteLength: segment.byteLength };
         // Only the last segment may lack records, so treat this as a break of the chain: any record
@@ -185,6 +227,7 @@ async function readSegments(
       await file.close();
     }
   }
+  throwIfLost(lostCopies(tombstones, segments.at(-1)));
   await checkNoFileLost(files, entries, segments.at(-1));
   for (const remains of tornRemains) await overwriteWithZeros(files, remains);
   if (unsynced !== undefined) await writeAgain(files, unsynced);
@@ -193,7 +236,22 @@ async function readSegments(
     await files.remove(name);
     await files.syncNames();
   }
+  await removeObsolete(files, obsoleteNames);
   return { segments, empty, torn };
+}
+
+/** @throws WAL_CORRUPT */
+async function readTombstone(files: Files, listed: ListedFile): Promise<Tombstone> {
+  const { name, byteLength } = listed;
+  const bytes = await withFile(files, name, (file) => file.read({ position: 0, byteLength }));
+  const where = { record: 'tombstone', file: name };
+  return decodeOrThrowCorrupt(where, () => decodeTombstone(bytes, listed));
+}
+
+async function removeObsolete(files: Files, names: readonly string[]): Promise<void> {
+  // What makes them obsolete may be a change that a killed process has not synced.
+  if (names.length > 0) await files.syncNames();
+  for (const name of names) await files.remove(name);
 }
 
 /** @param last the last segment with records */
@@ -205,8 +263,7 @@ async function checkNoFileLost(
   const hasFooter = last !== undefined && last.endOffset === undefined;
   const oldestNeeded = hasFooter ? await oldestNeededBy(files, last) : last?.oldestNeeded;
   const names = entries.map(({ name }) => name);
-  const loss = lostFile(names, last && { number: last.number, hasFooter, oldestNeeded });
-  if (loss !== undefined) throw lossError(loss);
+  throwIfLost(lostFile(names, last && { number: last.number, hasFooter, oldestNeeded }));
 }
 
 /** What the records of a sealed segment say; undefined if some of them cannot be read. */
@@ -219,8 +276,10 @@ async function oldestNeededBy(files: Files, sealed: FoundSegment): Promise<numbe
   return lastBatch === sealed.lastBatch ? oldestNeeded : undefined;
 }
 
-function lossError({ what, file }: Loss): Error {
-  return corrupt(
+function throwIfLost(loss: Loss | undefined): void {
+  if (loss === undefined) return;
+  const { what, file } = loss;
+  throw corrupt(
     `${what}. Put the original back if you have it. Otherwise the store is lost. ${readmissionAdvice}`,
     { file },
   );
@@ -291,7 +350,7 @@ async function readSealed(
   file: StoredFile,
   segment: ListedSegment,
   before: ChainEnd,
-): Promise<(FoundSegment & SummedSegment) | undefined> {
+): Promise<(ReadSegment & SummedSegment) | undefined> {
   const { number, byteLength } = segment;
   if (byteLength < trailerBytes) return undefined;
   const position = byteLength - trailerBytes;

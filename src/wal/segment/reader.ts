@@ -20,22 +20,27 @@ import {
   type StoreReader,
   wholeDamage,
 } from '../closed/store-reader.ts';
+import { unlessMalformed } from '../engine/damage.ts';
 import { decodeBase, decodeMeta } from '../engine/record.ts';
+import { layoutOf, type StreamFile } from './layout.ts';
 import {
   type LastSegment,
   type Loss,
+  lostBefore,
+  lostCopies,
   lostEnd,
   lostFile,
   missingFile,
   oldestNeededAfter,
 } from './losses.ts';
 import type { MergedPartition, MergedRun } from './merge.ts';
-import { liveEnd, mergeSegment } from './merge.ts';
-import { firstNumber, segmentName, segmentNumberOf } from './names.ts';
+import { liveEnd, mergeSegment, mergeTombstone } from './merge.ts';
+import { firstNumber, segmentName } from './names.ts';
 import type { PlacedMetadata } from './places.ts';
 import { type ReadRecord, recordAlignment, tryReadRecord } from './record.ts';
 import { type ChainEnd, leftoversIn, wholeBatches } from './scan.ts';
 import { emptySummary, noteRecord, readTrailer, trailerBytes } from './summary.ts';
+import { decodeTombstone, type Tombstone } from './tombstone.ts';
 
 /**
  * Opens the closed store in directory `path` for reading. No process may open it for writing
@@ -55,7 +60,7 @@ interface MergedStore {
   readonly metadata: Map<string, PlacedMetadata>;
   readonly damages: StoreDamage[];
   /** The last segment with records so far. */
-  last?: LastSegment;
+  last?: LastSegment & { readonly lastBatch: number };
 }
 
 async function* itemsOf(path: string, only: PartitionId | undefined): AsyncGenerator<StoreItem> {
@@ -76,29 +81,35 @@ async function* itemsOf(path: string, only: PartitionId | undefined): AsyncGener
   }
 }
 
+/** A lost tombstone may stand for any number of segments. Only so many are reported. */
+const missingFilesMax = 64;
+
 /** Reads all segments, starting with the oldest. */
 async function mergedStore(path: string): Promise<MergedStore> {
   const store: MergedStore = { partitions: new Map(), metadata: new Map(), damages: [] };
   const names = await readdir(path);
-  const numbers = names.flatMap((name) => segmentNumberOf(name) ?? []).sort((a, b) => a - b);
-  let chainEnd: ChainEnd = { crc: undefined, batch: undefined };
-  const [oldest = firstNumber] = numbers;
-  let expected = oldest;
-  for (const [position, number] of numbers.entries()) {
-    for (; expected < number; expected++) {
-      noteLoss(store, missingFile(expected));
-      chainEnd = { crc: undefined, batch: undefined };
+  const { stream } = layoutOf(names);
+  const tombstones = await readTombstones(store, path, stream);
+  let chainEnd = unknownEnd;
+  let expected = stream[0]?.firstNumber ?? firstNumber;
+  for (const [position, file] of stream.entries()) {
+    const { firstNumber: number, name } = file;
+    for (let lost = expected; lost < Math.min(number, expected + missingFilesMax); lost++)
+      noteLoss(store, missingFile(lost));
+    if (number !== expected) chainEnd = unknownEnd;
+    expected = file.lastNumber + 1;
+    if (file.isTombstone) {
+      chainEnd = passTombstone(store, tombstones.get(number), chainEnd);
+      continue;
     }
-    expected = number + 1;
-    const bytes = await segmentBytes(path, number);
-    const laterSegments = async function* (): AsyncGenerator<{
-      number: number;
-      bytes: Uint8Array;
-    }> {
-      for (const each of numbers.slice(position + 1))
-        yield { number: each, bytes: await segmentBytes(path, each) };
+    const bytes = await fileBytes(path, name);
+    const laterSegments: SegmentWalk['laterSegments'] = async function* () {
+      for (const each of stream.slice(position + 1).filter(({ isTombstone }) => !isTombstone))
+        yield { number: each.firstNumber, bytes: await fileBytes(path, each.name) };
     };
-    const after = await readSegment(store, { number, bytes, join: chainEnd, laterSegments });
+    const precedesTombstone = stream[position + 1]?.isTombstone === true;
+    const walk = { number, bytes, join: chainEnd, laterSegments, precedesTombstone };
+    const after = await readSegment(store, walk);
     if (after !== undefined) {
       chainEnd = after;
       continue;
@@ -108,8 +119,41 @@ async function mergedStore(path: string): Promise<MergedStore> {
       noteLoss(store, lostEnd(later.bytes, later.number, { offset: 0, lastRecord: undefined }));
     break;
   }
+  noteLoss(store, lostCopies([...tombstones.values()], store.last));
   noteLoss(store, lostFile(names, store.last));
   return store;
+}
+
+const unknownEnd: ChainEnd = { crc: undefined, batch: undefined };
+
+/** The intact tombstones by the number of their first segment. Reports the others. */
+async function readTombstones(
+  store: MergedStore,
+  path: string,
+  stream: readonly StreamFile[],
+): Promise<Map<number, Tombstone>> {
+  const tombstones = new Map<number, Tombstone>();
+  for (const file of stream.filter(({ isTombstone }) => isTombstone)) {
+    const bytes = await fileBytes(path, file.name);
+    const tombstone = unlessMalformed(() => decodeTombstone(bytes, file));
+    if (tombstone !== undefined) tombstones.set(file.firstNumber, tombstone);
+    else noteLoss(store, { what: 'the tombstone is damaged', file: file.name });
+  }
+  return tombstones;
+}
+
+/** Adds the changes of a tombstone, unless it is damaged. @returns what must follow it */
+function passTombstone(
+  store: MergedStore,
+  tombstone: Tombstone | undefined,
+  before: ChainEnd,
+): ChainEnd {
+  if (tombstone === undefined) return unknownEnd;
+  // An unknown end follows damage that is reported already.
+  if (before.crc !== undefined || store.damages.length === 0)
+    noteLoss(store, lostBefore(tombstone, before.crc));
+  mergeTombstone(store.partitions, store.metadata, tombstone);
+  return { crc: tombstone.lastCrc, batch: tombstone.lastBatch };
 }
 
 /** Reports the loss, unless its file is reported already. */
@@ -118,8 +162,8 @@ function noteLoss({ damages }: MergedStore, loss: Loss | undefined): void {
     damages.push(wholeDamage(loss.what, loss.file));
 }
 
-async function segmentBytes(path: string, number: number): Promise<Uint8Array> {
-  const file = join(path, segmentName(number));
+async function fileBytes(path: string, name: string): Promise<Uint8Array> {
+  const file = join(path, name);
   try {
     return new Uint8Array(await readFile(file));
   } catch (cause) {
@@ -136,6 +180,7 @@ interface SegmentWalk {
   readonly bytes: Uint8Array;
   /** The checksum and batch number that the segment's first record must continue. */
   readonly join: ChainEnd;
+  readonly precedesTombstone: boolean;
   /** The later segments. */
   readonly laterSegments: () => AsyncGenerator<{
     readonly number: number;
@@ -193,13 +238,14 @@ async function readSegment(store: MergedStore, walk: SegmentWalk): Promise<Chain
     const what = `a batch that was acknowledged cannot be read at ${stop.offset}`;
     store.damages.push(wholeDamage(what, file));
     oldestNeeded = undefined;
-    chainEnd = { crc: undefined, batch: undefined };
+    chainEnd = unknownEnd;
     if (next === undefined) break;
     from = next;
   }
   const hasFooter = end < bytes.byteLength;
   if (!hasFooter) noteLoss(store, lostEnd(bytes, number, { offset, lastRecord }));
-  if (lastRecord !== undefined) store.last = { number, hasFooter, oldestNeeded };
+  if (lastRecord !== undefined)
+    store.last = { number, hasFooter, oldestNeeded, lastBatch: lastRecord.batchNumber };
   mergeSegment(store.partitions, store.metadata, { number, summary });
   return isEndOfLog ? undefined : chainEnd;
 }
@@ -226,9 +272,10 @@ function nextRecord(bytes: Uint8Array, offset: number, number: number): number |
 
 /**
  * Whether the next segment continues this one, which had no space for another record or a footer. A
- * segment without records is always the last one.
+ * segment without records is always the last one. `passTombstone` checks what a tombstone follows.
  */
 async function isContinuedByNextSegment(walk: SegmentWalk, chainEnd: ChainEnd): Promise<boolean> {
+  if (walk.precedesTombstone) return true;
   for await (const { number, bytes } of walk.laterSegments()) {
     const first = tryReadRecord(bytes, 0, number);
     return first !== undefined && chainEnd.crc !== undefined && first.previousCrc === chainEnd.crc;

@@ -63,8 +63,8 @@ export interface StreamRecord {
   /** For a base: it removes all stored entries. */
   readonly dropsLog?: boolean;
   /**
-   * For a run: the cleaner has copied it unchanged from an older segment, and the copy supersedes
-   * the original. If a later run had overwritten the original's last entries, the copy contains
+   * For a run: the cleaner has copied it from an older segment, and the copy supersedes the
+   * original. If a later run had overwritten the original's last entries, the copy may contain
    * them too, but they remain invalid.
    */
   readonly isMoved?: boolean;

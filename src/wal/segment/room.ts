@@ -22,7 +22,7 @@ import type { StoreEvents } from '../engine/store-shell.ts';
 import { blockEnd } from '../files/direct-writes.ts';
 import { isOutOfSpace, type StoredFile, usedName } from '../files/files.ts';
 import { allocateEnds, isHoleRefused, wantsHoles } from './holes.ts';
-import { reserveName, segmentName, spareName } from './names.ts';
+import { draftName, reserveName, segmentName, spareName } from './names.ts';
 import { oldestNeededBytes, recordBytes, StreamKind, type StreamRecord } from './record.ts';
 import {
   closeFile,
@@ -34,8 +34,8 @@ import {
 } from './store.ts';
 import { emptySummary, encodeFooter, footerBytesLikely, trailerBytes } from './summary.ts';
 import { removeSyncProof } from './sync-proof.ts';
+import { sealedOf } from './tombstone.ts';
 
-const draftName = 'spare.draft';
 /** Zeros are synced in chunks of this size, because the sync of a batch waits behind them. */
 const zerosBytesMax = 2_097_152;
 /**
@@ -125,7 +125,7 @@ export function checkFreeSpace(
 }
 
 /** Runs `task` after the earlier changes of the directory. */
-function changeDirectory(store: SegmentStore, task: () => Promise<void>): Promise<void> {
+export function changeDirectory(store: SegmentStore, task: () => Promise<void>): Promise<void> {
   const done = store.directoryChanges.then(task);
   store.directoryChanges = done.catch(() => {});
   return done;
@@ -339,6 +339,7 @@ async function seal(store: SegmentStore, last: Segment): Promise<void> {
   }
   const summary = must(last.summary, 'the current segment has a summary');
   const { endOffset: offset, lastCrc, lastBatch } = store;
+  last.sealed = sealedOf(summary, store);
   const footerPosition = { segmentNumber: last.number, offset, lastCrc, lastBatch };
   const { body, trailer } = encodeFooter(summary, footerPosition);
   // The footer only makes `open` faster. Without a footer, `open` reads the records.
@@ -355,35 +356,7 @@ async function seal(store: SegmentStore, last: Segment): Promise<void> {
     await removeSyncProof(file, hasFooter ? offset + body.byteLength : offset);
   if (!hasFooter) return;
   await file.write([trailer], last.byteLength - trailerBytes);
+  // The cleaner may ask for the room that is left before the next segment has begun.
+  store.isSealed = true;
   last.summary = undefined;
-}
-
-/**
- * Removes the oldest segment. Nothing in it is needed, and all copies are synced.
- * @param mayKeepFile its file may become the spare, whose space the disk does not get back
- */
-export function retireOldest(store: SegmentStore, mayKeepFile: boolean): Promise<void> {
-  const [oldest] = store.segments;
-  assert(oldest !== undefined && oldest !== store.segments.at(-1), 'the last segment is written');
-  assert(oldest.liveBytes === 0, 'what is needed was moved');
-  assert(store.recordedOldest === oldest.number + 1, 'a record says that it is not needed');
-  assert(store.syncedBatch === store.lastBatch, 'that record and the copies are synced');
-  store.segments.shift();
-  store.totalBytes -= oldest.byteLength;
-  return changeDirectory(store, async () => {
-    while (oldest.readerCount > 0) {
-      await new Promise<void>((resolve) => {
-        oldest.onIdle = resolve;
-      });
-    }
-    await closeFile(store, oldest);
-    const becomesSpare =
-      mayKeepFile && oldest.byteLength === store.segmentBytes && !store.hasSpareFile;
-    if (becomesSpare) await store.files.rename(segmentName(oldest.number), spareName);
-    else await store.files.remove(segmentName(oldest.number));
-    store.hasSpareFile ||= becomesSpare;
-    // The removal must be durable before a newer segment is removed: a gap would look like a lost
-    // file, and replaced entries would come back.
-    await store.files.syncNames();
-  });
 }

@@ -1,16 +1,18 @@
 // The state of an open segment store, and access to its files. The store appends the logs of all
-// partitions to a queue of files, the segments. Records are added to the last segment, and the
-// first one is removed once nothing in it is needed. The cleaner hastens that by copying the
-// records that are still needed (live) to the last segment.
+// partitions to a series of files, the segments. Records are added to the last segment, and another
+// one is removed once nothing in it is needed. The cleaner hastens that by copying the records that
+// are still needed (live) to the last segment.
 //
-// Segments are never removed out of order. A record may replace entries in older segments, or drop
-// a whole log. If it were removed before those entries, they would come back at the next `open`.
+// A record may replace entries in older segments, or drop a whole log. If it were removed before
+// those entries, they would come back at the next `open`. So segments are removed oldest first,
+// unless a tombstone (`tombstone.ts`) takes over these effects.
 //
-// Copying can have the same effect. The cleaner copies a run (a record with contiguous entries of
-// one term) whole, even if a later run has overwritten its last entries. That later run may then be
+// Copying can have the same effect. A copy of a run (a record with contiguous entries of one term)
+// may be whole although a later run has overwritten its last entries. That later run may then be
 // removed before the copy. `liveEnd` in `merge.ts` keeps the overwritten entries from coming back.
 
-import { must } from '../../base/assert.ts';
+import { assert, must } from '../../base/assert.ts';
+import { countBefore } from '../../base/binary-search.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { emptyPartition } from '../engine/stored-partition.ts';
 import type { Files, StoredFile } from '../files/files.ts';
@@ -21,6 +23,7 @@ import { emptyPlacedRuns } from './places.ts';
 import { recordBytes } from './record.ts';
 import { footerBytesPerRun, type SegmentSummary } from './summary.ts';
 import type { SyncProof } from './sync-proof.ts';
+import type { Cuts, SealedSegment, Tombstone } from './tombstone.ts';
 
 /** How many sealed segments (full, and closed with a footer) stay open for reading. */
 const openFilesMax = 64;
@@ -40,6 +43,12 @@ export interface Segment {
   onIdle: (() => void) | undefined;
   /** Present for the current segment, and for a segment without a footer. */
   summary: SegmentSummary | undefined;
+  /** Where its records have replaced or dropped entries. Mere appends are left out. */
+  readonly cuts: Cuts;
+  /** Present at the latest when a later segment has begun. */
+  sealed: SealedSegment | undefined;
+  /** Stands for the removed segments between the previous one and this one, if there are any. */
+  tombstone: Tombstone | undefined;
 }
 
 export interface SegmentStore {
@@ -48,12 +57,13 @@ export interface SegmentStore {
   readonly segmentBytes: number;
   readonly partitions: Map<PartitionId, SegmentPartition>;
   readonly metadata: Map<string, PlacedMetadata>;
-  /**
-   * Oldest first, without gaps in their numbers. Records are added to the last segment unless
-   * `isSealed` is set.
-   */
+  /** Oldest first. Records are added to the last segment unless `isSealed` is set. */
   readonly segments: Segment[];
   isSealed: boolean;
+  /** Whether some logs keep their entries for long, so that any segment may be freed. */
+  hasLastingLogs: boolean;
+  /** How many runs have died since `open`. */
+  deadRunCount: number;
   /** The sums of `byteLength` and `liveBytes` over `segments`. */
   totalBytes: number;
   liveBytes: number;
@@ -120,9 +130,14 @@ export function newStore(
     ...options,
     partitions: new Map(),
     metadata: new Map(found.metadata),
-    segments: found.segments.map(({ number, byteLength, summary }) =>
-      segmentOf(number, byteLength, summary),
-    ),
+    segments: found.segments.map(({ number, byteLength, summary, cuts, sealed, tombstone }) => ({
+      ...segmentOf(number, byteLength, summary),
+      cuts,
+      sealed,
+      tombstone,
+    })),
+    hasLastingLogs: found.segments.some(({ tombstone }) => tombstone !== undefined),
+    deadRunCount: 0,
     isSealed: last?.endOffset === undefined,
     totalBytes: found.segments.reduce((sum, { byteLength }) => sum + byteLength, 0),
     liveBytes: 0,
@@ -183,7 +198,8 @@ export function segmentOf(
   summary: SegmentSummary | undefined,
 ): Segment {
   const unopened = { readerCount: 0, onIdle: undefined, file: undefined };
-  return { number, byteLength, liveBytes: 0, summary, ...unopened };
+  const unwritten = { cuts: new Map(), sealed: undefined, tombstone: undefined };
+  return { number, byteLength, liveBytes: 0, summary, ...unopened, ...unwritten };
 }
 
 export function nextNumber(store: SegmentStore): number {
@@ -191,9 +207,17 @@ export function nextNumber(store: SegmentStore): number {
   return last === undefined ? firstNumber : last.number + 1;
 }
 
-function segmentAt(store: SegmentStore, number: number): Segment {
-  const first = must(store.segments[0], 'a place is in a segment').number;
-  return must(store.segments[number - first], 'segments that are needed are kept');
+function segmentAt({ segments }: SegmentStore, number: number): Segment {
+  // The newest segments are asked for most, and their numbers seldom have gaps.
+  const newest = must(segments.at(-1), 'a place is in a segment').number;
+  const guessed = segments[Math.max(0, segments.length - 1 - (newest - number))];
+  return guessed?.number === number ? guessed : searchSegment(segments, number);
+}
+
+function searchSegment(segments: readonly Segment[], number: number): Segment {
+  const found = segments[countBefore(segments, (each) => each.number < number)];
+  assert(found?.number === number, 'segments that are needed are kept');
+  return found;
 }
 
 export function noteLive(
@@ -208,6 +232,7 @@ export function noteDead(store: SegmentStore, runs: readonly PlacedRun[]): void 
   for (const { segmentNumber, byteLength } of runs) {
     segmentAt(store, segmentNumber).liveBytes -= spaceOfRun(byteLength);
     store.liveBytes -= spaceOfRun(byteLength);
+    store.deadRunCount += 1;
   }
 }
 
