@@ -16,7 +16,7 @@ import { join } from 'node:path';
 import process from 'node:process';
 import { parseArgs } from 'node:util';
 import { runHeaderBytes } from '../src/ports/run.ts';
-import { type PartitionWrite, partitionWrite } from '../src/ports/wal.ts';
+import { type PartitionWrite, partitionWrite, type Wal } from '../src/ports/wal.ts';
 import { EntryKind } from '../src/raft/types.ts';
 import { laidOut, membersOf, numbered } from '../src/testing/contracts/wal/model.ts';
 import { recordBytes } from '../src/wal/segment/record.ts';
@@ -116,6 +116,17 @@ async function churn(): Promise<void> {
   console.log(`files per byte kept, at most: ${ratioMax.toFixed(2)}`);
 }
 
+async function readFirstLog(store: Wal): Promise<void> {
+  const firstIndex = Math.ceil(trimmedRunCount / logCount) * runEntries + 1;
+  const endIndex = Math.min((lastIndexes.get(1) ?? 0) + 1, firstIndex + 1_000_000);
+  const startMs = performance.now();
+  for (let fromIndex = firstIndex; fromIndex < endIndex;)
+    fromIndex += (await store.read({ partitionId: 1, fromIndex, endIndex, bytesMax: mebibyte }))
+      .length;
+  const entryUs = (1_000 * (performance.now() - startMs)) / (endIndex - firstIndex);
+  console.log(`reading a log: ${entryUs.toFixed(1)} µs for each entry`);
+}
+
 async function reopen(): Promise<void> {
   const reopened = segmentWal({ path, segmentBytes });
   const before = heapBytes();
@@ -130,6 +141,7 @@ async function reopen(): Promise<void> {
   const inMib = (bytes: number): string => `${((bytes - before) / mebibyte).toFixed(1)} MiB`;
   console.log(`opening ${keptRunCount - trimmedRunCount} runs: ${openMs.toFixed(0)} ms`);
   console.log(`heap after opening: ${inMib(heapBytes())}, at most ${inMib(highest)} meanwhile`);
+  await readFirstLog(reopened);
   await reopened.close();
 }
 

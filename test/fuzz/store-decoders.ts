@@ -42,6 +42,7 @@ import {
 import type { RocksDbHandle, RocksDbRow } from '../../src/wal/rocksdb/library.ts';
 import { marksIn } from '../../src/wal/rocksdb/recovery.ts';
 import { scanStore } from '../../src/wal/rocksdb/scan.ts';
+import { decodeFolded } from '../../src/wal/segment/extents.ts';
 import { segmentName } from '../../src/wal/segment/names.ts';
 import { findStore } from '../../src/wal/segment/open.ts';
 import { readSegmentStore } from '../../src/wal/segment/reader.ts';
@@ -56,6 +57,7 @@ import {
 import { leftoversIn, lostBatch, scanSegment } from '../../src/wal/segment/scan.ts';
 import {
   decodeFooter,
+  decodeFooterRuns,
   encodeFooter,
   readTrailer,
   type SegmentSummary,
@@ -449,6 +451,24 @@ export const storeDecoders: readonly Decoder[] = [
     samples: [footer],
     decode: (bytes) => decodeFooter(bytes, segment.byteLength),
     encode: footerOf,
+    throws: ['MalformedBytesError'],
+    bytesPerByte: 64,
+  }),
+  decoderOf({
+    name: 'segment-footer-with-extents',
+    covers: ['wal/segment/extents.ts#decodeFolded'],
+    form: 'bytes',
+    samples: [footer],
+    decode: (body) => decodeFolded({ body, offset: segment.byteLength }, 65_536),
+    throws: ['MalformedBytesError'],
+    bytesPerByte: 100,
+  }),
+  decoderOf({
+    name: 'segment-extent',
+    covers: ['wal/segment/summary.ts#decodeFooterRuns'],
+    form: 'bytes',
+    samples: [Uint8Array.of(3, 2, 9, 40, 100, 12, 2, 1, 0xb8, 1, 50)],
+    decode: (bytes) => decodeFooterRuns(bytes, segment.byteLength),
     throws: ['MalformedBytesError'],
     bytesPerByte: 64,
   }),

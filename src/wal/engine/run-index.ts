@@ -106,6 +106,34 @@ export function replaceRun<Place extends string>(
   return replaced;
 }
 
+/** The runs that take the place of `count` runs from `position` on. */
+export interface Replacement<Place extends string> {
+  readonly position: number;
+  readonly count: number;
+  readonly runs: readonly IndexedRun<Place>[];
+}
+
+/** Makes replacements that do not overlap. It leaves the runs before the first one untouched. */
+export function replaceRuns<Place extends string>(
+  runs: RunIndex<Place>,
+  replacements: readonly Replacement<Place>[],
+): void {
+  const ordered = replacements.toSorted((a, b) => a.position - b.position);
+  const start = ordered[0]?.position;
+  if (start === undefined) return;
+  for (const name of runs.names) {
+    const column = runs.columns[name];
+    const rest = column.splice(start);
+    let from = 0;
+    for (const { position, count, runs: added } of ordered) {
+      while (from < position - start) column.push(rest[from++] as number);
+      for (const run of added) column.push(run[name]);
+      from += count;
+    }
+    while (from < rest.length) column.push(rest[from++] as number);
+  }
+}
+
 /** Removes the runs that begin at or after `firstIndex` (0: all). Returns them. */
 export function removeFrom<Place extends string>(
   runs: RunIndex<Place>,

@@ -18,7 +18,7 @@ import { decodeBase, encodeCompactionMark, encodeHardState } from '../engine/rec
 import { positionsOf, runOf } from '../engine/run-index.ts';
 import { shortenedRun } from '../engine/run-rows.ts';
 import type { StoreEvents } from '../engine/store-shell.ts';
-import { readingAhead } from '../files/files.ts';
+import { type ReadBytes, readingAhead } from '../files/files.ts';
 import { appendBatch } from './append.ts';
 import {
   behindBytesAfter,
@@ -28,11 +28,13 @@ import {
   noteChanged,
   noteCopied,
 } from './cleaning-need.ts';
+import { runsOfExtent } from './extents.ts';
 import { segmentName } from './names.ts';
 import { metadataRecord, recordBytes, StreamKind, type StreamRecord } from './record.ts';
 import { retireBetween, retireOldest } from './retire.ts';
 import { prepareAhead, roomBytesMaxOf, spaceNeededFor } from './room.ts';
 import { readFrom, type Segment, type SegmentStore, syncLast } from './store.ts';
+import { extentsIn, type ReadExtent, unfoldExtents } from './store-extents.ts';
 
 /** Bytes that are copied in one batch: as many as the cleaner is behind, within these limits. */
 const movedBytesMin = 65_536;
@@ -206,11 +208,13 @@ function damagedSegments({ segments: store, cleaner }: CleanedStore): readonly S
 async function freeSegment(open: CleanedStore, victim: Segment): Promise<boolean> {
   const { segments: store, cleaner } = open;
   const deadBytes = victim.byteLength - victim.liveBytes;
-  if (cleaner.emptying?.victim !== victim)
-    cleaner.emptying = { victim, survivors: survivorsOf(store, victim) };
-  const { emptying } = cleaner;
   // Many survivors share one read, because on a busy node each read takes a turn of the event loop.
-  const read = readingAhead((range) => readFrom(store, victim.number, range), movedBytesMax);
+  const read = readingAhead((range) => readFrom(store, victim, range), movedBytesMax);
+  if (cleaner.emptying?.victim !== victim) {
+    if (victim.extents !== undefined && !(await tryUnfold(open, victim, read))) return true;
+    cleaner.emptying = { victim, survivors: survivorsOf(store, victim) };
+  }
+  const { emptying } = cleaner;
   while (emptying.survivors.length > 0) {
     const { moves, restCount } = await readMoves(open, emptying, read);
     if (cleaner.isStopped || cleaner.damagedSurvivors.has(victim)) return true;
@@ -237,6 +241,41 @@ async function freeSegment(open: CleanedStore, victim: Segment): Promise<boolean
   }
   noteProgress(cleaner, deadBytes);
   return (await retiring) ?? true;
+}
+
+/** Turns the victim's extents into runs. @returns false if one cannot be read */
+async function tryUnfold(open: CleanedStore, victim: Segment, read: ReadBytes): Promise<boolean> {
+  const { segments: store, cleaner } = open;
+  const extents: ReadExtent[] = [];
+  for (const extent of extentsIn(store, victim)) {
+    try {
+      extents.push({ ...extent, runs: await runsOfExtent(victim, extent, read) });
+    } catch (error) {
+      const { partitionId, firstIndex: index, offset } = extent;
+      noteDamage(
+        open,
+        victim,
+        { kind: StreamKind.run, partitionId, index, offset, byteLength: 0 },
+        error,
+      );
+      return false;
+    }
+  }
+  if (extents.length > 0)
+    await inTurn(cleaner, async () => unfoldExtents(store, victim.number, extents));
+  return true;
+}
+
+/** Reports a survivor that cannot be read. Throws `error` unless it is WAL_CORRUPT. */
+function noteDamage(
+  { cleaner, events }: CleanedStore,
+  victim: Segment,
+  survivor: Survivor,
+  error: unknown,
+): void {
+  if (!isKommanderError(error, 'WAL_CORRUPT')) throw error;
+  cleaner.damagedSurvivors.set(victim, survivor);
+  events.damaged(survivor.partitionId, error);
 }
 
 function movedBytesOf({ segments: store, cleaner }: CleanedStore): number {
@@ -274,9 +313,9 @@ function survivorsOf(
 async function readMoves(
   open: CleanedStore,
   { victim, survivors }: Emptying,
-  read: ReturnType<typeof readingAhead>,
+  read: ReadBytes,
 ): Promise<{ readonly moves: readonly Move[]; readonly restCount: number }> {
-  const { segments: store, cleaner, events } = open;
+  const { segments: store } = open;
   const { number } = victim;
   const moves: Move[] = [];
   let restCount = survivors.length;
@@ -287,9 +326,7 @@ async function readMoves(
     try {
       checkSurvivor(survivor, bytes, segmentName(number));
     } catch (error) {
-      if (!isKommanderError(error, 'WAL_CORRUPT')) throw error;
-      cleaner.damagedSurvivors.set(victim, survivor);
-      events.damaged(survivor.partitionId, error);
+      noteDamage(open, victim, survivor, error);
       break;
     }
     moves.push({ survivor, bytes });

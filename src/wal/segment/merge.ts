@@ -125,7 +125,7 @@ function mergeChanges(
 }
 
 /** The fields are spelled out, because a spread takes several times the time and the memory. */
-function mergedRun(run: SummaryRun, segmentNumber: number): MergedRun {
+export function mergedRun(run: SummaryRun, segmentNumber: number): MergedRun {
   const { firstIndex, term, entryCount, offset, byteLength } = run;
   return { firstIndex, term, entryCount, offset, byteLength, segmentNumber };
 }

@@ -25,6 +25,7 @@ import {
   type StoredFile,
   usedName,
 } from '../files/files.ts';
+import { type ExtentTable, runsOfExtent } from './extents.ts';
 import { layoutOf, type StreamFile } from './layout.ts';
 import { type Loss, lostBefore, lostCopies, lostFile, missingFile } from './losses.ts';
 import {
@@ -34,16 +35,11 @@ import {
   mergeTombstone,
   type SummedSegment,
 } from './merge.ts';
+import { summaryToMerge, unfoldCopied } from './merged-extents.ts';
 import { reserveName, segmentName, spareName } from './names.ts';
 import type { PlacedMetadata, SegmentPartition } from './places.ts';
 import { beginsRecord, type ChainEnd, leftoversIn, lostBatch, scanSegment } from './scan.ts';
-import {
-  decodeFooter,
-  readTrailer,
-  type SegmentEnd,
-  type SegmentSummary,
-  trailerBytes,
-} from './summary.ts';
+import { readTrailer, type SegmentEnd, type SegmentSummary, trailerBytes } from './summary.ts';
 import {
   type Cuts,
   decodeTombstone,
@@ -66,6 +62,7 @@ export interface FoundSegment extends SegmentEnd {
   readonly cuts: Cuts;
   readonly sealed: SealedSegment;
   readonly tombstone: Tombstone | undefined;
+  readonly extents: ExtentTable | undefined;
 }
 
 export interface FoundStore {
@@ -91,10 +88,7 @@ export async function findStore(files: Files): Promise<FoundStore> {
   const entries = await files.list();
   const partitions = new Map<PartitionId, MergedPartition>();
   const metadata = new Map<string, PlacedMetadata>();
-  const { segments, empty, torn } = await readSegments(files, entries, {
-    segment: (segment) => mergeSegment(partitions, metadata, segment),
-    tombstone: (tombstone) => mergeTombstone(partitions, metadata, tombstone),
-  });
+  const { segments, empty, torn } = await readSegments(files, entries, { partitions, metadata });
   const bases = await readBases(files, [...partitions.values()]);
   const found = Array.from(partitions, ([id, partition]) => finishMerge(partition, bases.get(id)));
   found.sort((a, b) => a.stored.partitionId - b.stored.partitionId);
@@ -128,10 +122,10 @@ function listedFiles(stream: readonly StreamFile[], entries: readonly FileEntry[
 /** What the file of a segment says by itself. */
 type ReadSegment = Omit<FoundSegment, 'cuts' | 'sealed' | 'tombstone'>;
 
-/** Takes the changes of the files, oldest first. */
-interface Merge {
-  segment(segment: SummedSegment): Cuts;
-  tombstone(tombstone: Tombstone): void;
+/** The changes of the files so far. */
+interface Merged {
+  readonly partitions: Map<PartitionId, MergedPartition>;
+  readonly metadata: Map<string, PlacedMetadata>;
 }
 
 /** The first position where a record is missing although there are records after it. */
@@ -150,7 +144,7 @@ interface ChainBreak {
 async function readSegments(
   files: Files,
   entries: readonly FileEntry[],
-  merge: Merge,
+  { partitions, metadata }: Merged,
 ): Promise<Pick<FoundStore, 'segments' | 'torn'> & { readonly empty: FoundStore['prepared'] }> {
   const { stream, obsoleteNames } = layoutOf(entries.map(({ name }) => name));
   const tombstones: Tombstone[] = [];
@@ -162,9 +156,18 @@ async function readSegments(
   let torn: FoundStore['torn'];
   let unsynced: Unsynced | undefined;
   const extraEmptySegments: ListedSegment[] = [];
-  const add = (segment: ReadSegment, summary: SegmentSummary): void => {
+  const add = async (segment: ReadSegment, summary: SegmentSummary): Promise<void> => {
     const { number } = segment;
-    const cuts = merge.segment({ number, summary });
+    await unfoldCopied(partitions, summary, (at, extent) => {
+      const older = must(
+        segments.findLast((each) => each.number === at),
+        'it was merged',
+      );
+      return withFile(files, segmentName(at), (file) =>
+        runsOfExtent(older, extent, (range) => file.read(range)),
+      );
+    });
+    const cuts = mergeSegment(partitions, metadata, { number, summary });
     const last = tombstones.at(-1);
     const tombstone = last?.lastNumber === number - 1 ? last : undefined;
     segments.push({ ...segment, cuts, sealed: sealedOf(summary, segment), tombstone });
@@ -176,7 +179,7 @@ async function readSegments(
       if (firstBreak !== undefined) throw await damageAt(files, firstBreak);
       const tombstone = await readTombstone(files, segment);
       throwIfLost(lostBefore(tombstone, chainEnd.crc));
-      merge.tombstone(tombstone);
+      mergeTombstone(partitions, metadata, tombstone);
       tombstones.push(tombstone);
       chainEnd = { crc: tombstone.lastCrc, batch: tombstone.lastBatch };
       continue;
@@ -184,9 +187,11 @@ async function readSegments(
     const file = await files.open(segment.name, { create: false });
     try {
       const sealed =
-        firstBreak === undefined ? await readSealed(file, segment, chainEnd) : undefined;
+        firstBreak === undefined
+          ? await readSealed(file, segment, chainEnd, partitions)
+          : undefined;
       if (sealed !== undefined) {
-        add({ ...sealed, summary: undefined }, sealed.summary);
+        await add({ ...sealed, summary: undefined }, sealed.summary);
         unsynced = undefined;
         continue;
       }
@@ -199,7 +204,7 @@ async function readSegments(
       const offset = scanned?.endOffset ?? 0;
       if (scanned !== undefined && offset > 0) {
         const { number, byteLength } = segment;
-        add({ number, byteLength, ...scanned }, scanned.summary);
+        await add({ number, byteLength, ...scanned, extents: undefined }, scanned.summary);
         const from = scanned.unsyncedOffset;
         unsynced = { name: segment.name, from, bytes: bytes.subarray(from, offset) };
       } else if (empty === undefined) {
@@ -350,6 +355,7 @@ async function readSealed(
   file: StoredFile,
   segment: ListedSegment,
   before: ChainEnd,
+  partitions: Merged['partitions'],
 ): Promise<(ReadSegment & SummedSegment) | undefined> {
   const { number, byteLength } = segment;
   if (byteLength < trailerBytes) return undefined;
@@ -366,8 +372,9 @@ async function readSealed(
   const body = await file.read({ position: trailer.offset, byteLength: trailer.byteLength });
   if (crc32(body) !== trailer.crc) return undefined;
   const { lastCrc, lastBatch } = trailer;
-  const summary = unlessMalformed(() => decodeFooter(body, trailer.offset));
-  return summary && { number, byteLength, summary, endOffset: undefined, lastCrc, lastBatch };
+  const footer = { body, offset: trailer.offset };
+  const decoded = unlessMalformed(() => summaryToMerge(partitions, footer, byteLength));
+  return decoded && { number, byteLength, ...decoded, endOffset: undefined, lastCrc, lastBatch };
 }
 
 const readAheadBytes = 65_536;

@@ -13,7 +13,10 @@ import {
 } from '../engine/run-index.ts';
 import type { SummaryBase } from './summary.ts';
 
-/** The segment of a run, the offset of its first byte in the file, and its size. */
+/**
+ * The segment of a run, the offset of its first byte in the file, and its size. `extents.ts` says
+ * what they mean for an extent.
+ */
 export type RunLocation = 'segmentNumber' | 'offset' | 'byteLength';
 
 export type PlacedRun = IndexedRun<RunLocation>;

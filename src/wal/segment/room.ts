@@ -32,6 +32,7 @@ import {
   type SegmentStore,
   segmentOf,
 } from './store.ts';
+import { foldSegment } from './store-extents.ts';
 import { emptySummary, encodeFooter, footerBytesLikely, trailerBytes } from './summary.ts';
 import { removeSyncProof } from './sync-proof.ts';
 import { sealedOf } from './tombstone.ts';
@@ -359,4 +360,5 @@ async function seal(store: SegmentStore, last: Segment): Promise<void> {
   // The cleaner may ask for the room that is left before the next segment has begun.
   store.isSealed = true;
   last.summary = undefined;
+  if (store.hasLastingLogs) foldSegment(store, last, { body, offset });
 }

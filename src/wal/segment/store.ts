@@ -16,12 +16,12 @@ import { countBefore } from '../../base/binary-search.ts';
 import type { PartitionId } from '../../ports/wal.ts';
 import { emptyPartition } from '../engine/stored-partition.ts';
 import type { Files, StoredFile } from '../files/files.ts';
+import type { ExtentTable } from './extents.ts';
 import { firstNumber, segmentName } from './names.ts';
 import type { FoundStore } from './open.ts';
 import type { PlacedMetadata, PlacedRun, SegmentPartition } from './places.ts';
 import { emptyPlacedRuns } from './places.ts';
-import { recordBytes } from './record.ts';
-import { footerBytesPerRun, type SegmentSummary } from './summary.ts';
+import { type SegmentSummary, spaceOfRun } from './summary.ts';
 import type { SyncProof } from './sync-proof.ts';
 import type { Cuts, SealedSegment, Tombstone } from './tombstone.ts';
 
@@ -49,6 +49,8 @@ export interface Segment {
   sealed: SealedSegment | undefined;
   /** Stands for the removed segments between the previous one and this one, if there are any. */
   tombstone: Tombstone | undefined;
+  /** Present if the index may have extents of it. */
+  extents: ExtentTable | undefined;
 }
 
 export interface SegmentStore {
@@ -130,12 +132,15 @@ export function newStore(
     ...options,
     partitions: new Map(),
     metadata: new Map(found.metadata),
-    segments: found.segments.map(({ number, byteLength, summary, cuts, sealed, tombstone }) => ({
-      ...segmentOf(number, byteLength, summary),
-      cuts,
-      sealed,
-      tombstone,
-    })),
+    segments: found.segments.map(
+      ({ number, byteLength, summary, cuts, sealed, tombstone, extents }) => ({
+        ...segmentOf(number, byteLength, summary),
+        cuts,
+        sealed,
+        tombstone,
+        extents,
+      }),
+    ),
     hasLastingLogs: found.segments.some(({ tombstone }) => tombstone !== undefined),
     deadRunCount: 0,
     isSealed: last?.endOffset === undefined,
@@ -198,7 +203,12 @@ export function segmentOf(
   summary: SegmentSummary | undefined,
 ): Segment {
   const unopened = { readerCount: 0, onIdle: undefined, file: undefined };
-  const unwritten = { cuts: new Map(), sealed: undefined, tombstone: undefined };
+  const unwritten = {
+    cuts: new Map(),
+    sealed: undefined,
+    tombstone: undefined,
+    extents: undefined,
+  };
   return { number, byteLength, liveBytes: 0, summary, ...unopened, ...unwritten };
 }
 
@@ -207,7 +217,7 @@ export function nextNumber(store: SegmentStore): number {
   return last === undefined ? firstNumber : last.number + 1;
 }
 
-function segmentAt({ segments }: SegmentStore, number: number): Segment {
+export function segmentAt({ segments }: SegmentStore, number: number): Segment {
   // The newest segments are asked for most, and their numbers seldom have gaps.
   const newest = must(segments.at(-1), 'a place is in a segment').number;
   const guessed = segments[Math.max(0, segments.length - 1 - (newest - number))];
@@ -228,16 +238,15 @@ export function noteLive(
   store.liveBytes += spaceOfRun(run.byteLength);
 }
 
-export function noteDead(store: SegmentStore, runs: readonly PlacedRun[]): void {
+export function noteDead(
+  store: SegmentStore,
+  runs: readonly Pick<PlacedRun, 'segmentNumber' | 'byteLength'>[],
+): void {
   for (const { segmentNumber, byteLength } of runs) {
     segmentAt(store, segmentNumber).liveBytes -= spaceOfRun(byteLength);
     store.liveBytes -= spaceOfRun(byteLength);
     store.deadRunCount += 1;
   }
-}
-
-function spaceOfRun(byteLength: number): number {
-  return recordBytes(byteLength) + footerBytesPerRun;
 }
 
 /** The segment's file. Opens it if necessary. */
@@ -273,19 +282,23 @@ export async function closeFile(store: SegmentStore, segment: Segment): Promise<
 /** Reads from a segment. The segment is not removed during the read. */
 export async function readFrom(
   store: SegmentStore,
-  segmentNumber: number,
+  segment: Segment,
   range: { readonly position: number; readonly byteLength: number },
 ): Promise<Uint8Array> {
-  const segment = segmentAt(store, segmentNumber);
   segment.readerCount += 1;
   try {
     const file = await fileOf(store, segment);
     return await file.read(range);
   } finally {
-    segment.readerCount -= 1;
-    if (segment.readerCount === 0) segment.onIdle?.();
+    endRead(segment);
     if (store.openFiles.size > openFilesMax) await closeOldest(store);
   }
+}
+
+/** Ends what has raised the segment's `readerCount`. */
+export function endRead(segment: Segment): void {
+  segment.readerCount -= 1;
+  if (segment.readerCount === 0) segment.onIdle?.();
 }
 
 /** Makes all written batches durable. The batches in earlier segments are durable already. */

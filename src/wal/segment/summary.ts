@@ -31,7 +31,13 @@ import {
   encodeHardState,
 } from '../engine/record.ts';
 import { partitionIdEnd, partitionIn } from '../engine/stored-partition.ts';
-import { decodeMetadata, type ReadRecord, StreamKind, type StreamRecord } from './record.ts';
+import {
+  decodeMetadata,
+  type ReadRecord,
+  recordBytes,
+  StreamKind,
+  type StreamRecord,
+} from './record.ts';
 
 /** A run (a record with contiguous entries of one term) in the segment. */
 export interface SummaryRun {
@@ -191,7 +197,12 @@ export function firstRunPositionFrom(runs: readonly SummaryRun[], index: LogInde
 export const trailerBytes = 32;
 const trailerChecksummedBytes = 28;
 /** About what a run adds to the footer. */
-export const footerBytesPerRun = 20;
+const footerBytesPerRun = 20;
+
+/** The space of a run of this size, with its header and its share of the footer. */
+export function spaceOfRun(byteLength: number): number {
+  return recordBytes(byteLength) + footerBytesPerRun;
+}
 
 /** Space to leave for the footer and the trailer. A larger footer is not written. */
 export function footerBytesLikely(summary: SegmentSummary): number {
@@ -267,9 +278,14 @@ export function readTrailer(
  * Decodes a footer whose checksum was correct.
  *
  * @param recordsEnd end of the records, which limits every offset and length in the footer
+ * @param readList reads a list of runs, with its length
  * @throws MalformedBytesError
  */
-export function decodeFooter(body: Uint8Array, recordsEnd: number): SegmentSummary {
+export function decodeFooter(
+  body: Uint8Array,
+  recordsEnd: number,
+  readList: ReadList = readRuns,
+): SegmentSummary {
   const reader = new ByteReader(body);
   const summary = emptySummary();
   summary.runCount = reader.varint();
@@ -281,11 +297,13 @@ export function decodeFooter(body: Uint8Array, recordsEnd: number): SegmentSumma
   for (let left = reader.varint(); left > 0; left--) {
     const partitionId = reader.varint();
     if (partitionId >= partitionIdEnd) throw new MalformedBytesError(`partition ${partitionId}`);
-    summary.partitions.set(partitionId, readPartition(reader, recordsEnd));
+    summary.partitions.set(partitionId, readPartition(reader, recordsEnd, readList));
   }
   if (reader.remaining !== 0) throw new MalformedBytesError('bytes after the footer');
   return summary;
 }
+
+type ReadList = (reader: ByteReader, recordsEnd: number) => SummaryRun[];
 
 const hasHardState = 1;
 const hasBase = 2;
@@ -318,7 +336,11 @@ function writePartition(writer: ByteWriter, partition: PartitionSummary): void {
   writeRuns(writer, partition.runs);
 }
 
-function readPartition(reader: ByteReader, recordsEnd: number): PartitionSummary {
+function readPartition(
+  reader: ByteReader,
+  recordsEnd: number,
+  readList: ReadList,
+): PartitionSummary {
   const flags = reader.varint();
   const hardState =
     (flags & hasHardState) === 0 ? undefined : decodeHardState(reader.view(reader.varint()));
@@ -326,8 +348,8 @@ function readPartition(reader: ByteReader, recordsEnd: number): PartitionSummary
   const discardedAt = (flags & hasDropped) === 0 ? undefined : readMark(reader);
   const compaction = (flags & hasCompaction) === 0 ? undefined : readMark(reader);
   const cutIndex = reader.varint();
-  const movedRuns = readRuns(reader, recordsEnd);
-  const runs = readRuns(reader, recordsEnd);
+  const movedRuns = readList(reader, recordsEnd);
+  const runs = readList(reader, recordsEnd);
   return { hardState, base, discardedAt, compaction, cutIndex, movedRuns, runs };
 }
 
@@ -367,12 +389,23 @@ function writeRuns(writer: ByteWriter, runs: readonly SummaryRun[]): void {
 
 function readRuns(reader: ByteReader, recordsEnd: number): SummaryRun[] {
   const runs: SummaryRun[] = [];
-  for (let left = reader.varint(); left > 0; left--) {
-    const firstIndex = reader.varint();
-    const term = reader.varint();
-    const entryCount = reader.varint();
-    const { offset, byteLength } = readLocation(reader, recordsEnd);
-    runs.push({ firstIndex, term, entryCount, offset, byteLength });
-  }
+  for (let left = reader.varint(); left > 0; left--) runs.push(nextFooterRun(reader, recordsEnd));
+  return runs;
+}
+
+/** Reads one run of a list. @throws MalformedBytesError */
+export function nextFooterRun(reader: ByteReader, recordsEnd: number): SummaryRun {
+  const firstIndex = reader.varint();
+  const term = reader.varint();
+  const entryCount = reader.varint();
+  const { offset, byteLength } = readLocation(reader, recordsEnd);
+  return { firstIndex, term, entryCount, offset, byteLength };
+}
+
+/** Decodes consecutive runs of a footer's list. @throws MalformedBytesError */
+export function decodeFooterRuns(bytes: Uint8Array, recordsEnd: number): SummaryRun[] {
+  const reader = new ByteReader(bytes);
+  const runs: SummaryRun[] = [];
+  while (reader.remaining > 0) runs.push(nextFooterRun(reader, recordsEnd));
   return runs;
 }

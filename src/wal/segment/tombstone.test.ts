@@ -132,7 +132,7 @@ test('a tombstone has these bytes', () => {
     '8e628c8c 01000000 02000000 05000000 44332211 88776655',
     '1e00000000000000 2900000000000000 01 07 ac02 01 05 73746f7073',
   ];
-  const bytes = Uint8Array.fromHex(golden.join('').replaceAll(' ', ''));
+  const bytes = new Uint8Array(Buffer.from(golden.join('').replaceAll(' ', ''), 'hex'));
   assert.deepEqual(encodeTombstone(tombstone), bytes);
   assert.deepEqual(decodeTombstone(bytes, tombstone), tombstone);
   assert.equal(tombstoneName(tombstone), '0000000002-0000000005.tombstone');
