@@ -388,7 +388,10 @@ for (const [what, { appendedCount, trimmedCount, copiesMax }] of Object.entries(
 }
 
 test('a sweep leaves the full segments of a lasting log where they are (slow)', async () => {
-  const log = await behindQuietPartition(40, 6, true);
+  const log = await openLog(true);
+  // Each segment ends with the unused space of an entry.
+  for (let count = 0; count < 200; count++) await log.append(2, 3);
+  for (let count = 0; count < 24; count++) await log.append(1, 4);
   await log.rest();
   log.leaveRoom(segmentBytes);
   const { bytesWritten } = log.wal.stats();

@@ -22,6 +22,7 @@ import {
 import { segmentWal } from '../segment.ts';
 import { segmentName } from './names.ts';
 import { findStore } from './open.ts';
+import { freeBytesMin } from './room.ts';
 import { readTrailer, trailerBytes } from './summary.ts';
 
 const segmentBytes = 65_536;
@@ -168,7 +169,7 @@ test('a store opens in which the cleaner has copied only a part of an extent', a
   await log.write([runPart(1, { index: 290, payloadBytes: 9 })]);
   const bytes = must(log.files.contents().get(log.name), 'it is there');
   // The cleaner stops at this run, in the middle of an extent.
-  const payload = new Uint8Array(8).fill(52);
+  const payload = new Uint8Array(8).fill(102);
   const flip = { name: log.name, offset: Buffer.from(bytes).indexOf(payload), bit: 0 };
   log.files.flipBit(flip);
   await log.clean();
@@ -207,10 +208,14 @@ test('a segment is not removed between the read of its footer and that of the ru
   const { promise, resolve } = Promise.withResolvers<void>();
   log.disk.beforeStep = () => promise;
   const reading = log.wal.read(rangeOf(1, 301));
-  log.disk.beforeStep = async () => {};
+  log.disk.beforeStep = async (step) => (step === 'read' ? setImmediate() : undefined);
+  // On a disk that is nearly full, no dead segment is left to wait.
+  log.files.capacityBytes = log.files.usedBytes() + freeBytesMin + 2 * segmentBytes;
   await log.write([compactionPart(1, 300), compactionPart(9, plainCount, plainCount)]);
   resolve();
   assert.equal((await reading).length, 300);
+  await setImmediate();
+  assert.ok(!log.files.contents().has(log.name));
 });
 
 test('a long read that a compaction overtakes gives its first entries, and reports no damage', async () => {

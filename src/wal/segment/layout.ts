@@ -15,7 +15,7 @@ export interface Layout {
   readonly stream: readonly StreamFile[];
   /**
    * What a crash has kept from being removed: the files that a tombstone stands for, and a
-   * tombstone that no segment precedes.
+   * tombstone that no segment precedes. A tombstone comes before the files that it stands for.
    */
   readonly obsoleteNames: readonly string[];
 }

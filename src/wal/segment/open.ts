@@ -175,8 +175,6 @@ async function readSegments(
   };
   for (const segment of listedFiles(stream, entries)) {
     if (segment.isTombstone) {
-      // All that precedes a tombstone was synced.
-      if (firstBreak !== undefined) throw await damageAt(files, firstBreak);
       const tombstone = await readTombstone(files, segment);
       throwIfLost(lostBefore(tombstone, chainEnd.crc));
       mergeTombstone(partitions, metadata, tombstone);
@@ -254,9 +252,12 @@ async function readTombstone(files: Files, listed: ListedFile): Promise<Tombston
 }
 
 async function removeObsolete(files: Files, names: readonly string[]): Promise<void> {
-  // What makes them obsolete may be a change that a killed process has not synced.
-  if (names.length > 0) await files.syncNames();
-  for (const name of names) await files.remove(name);
+  // A tombstone goes after the files that it stands for.
+  for (const name of names.toReversed()) {
+    // What makes the file obsolete may be a change that a killed process has not synced.
+    await files.syncNames();
+    await files.remove(name);
+  }
 }
 
 /** @param last the last segment with records */

@@ -74,9 +74,9 @@ function tombstoneFor(
   const cuts: Cuts = new Map(victim.cuts);
   for (const each of neighbours) for (const [id, index] of each.cuts) noteCut(cuts, id, index);
   const names = new Set([...sealed.removedNames, ...neighbours.flatMap((t) => t.removedNames)]);
-  // A removal is carried on only while it hides a value, or the names would pile up.
+  // A removal is carried on only while an older segment has a value, or the names would pile up.
   const hidesValue = (name: string): boolean =>
-    !store.metadata.has(name) && older.some((each) => each.sealed?.setNames.includes(name));
+    older.some((each) => each.sealed?.setNames.includes(name));
   const { lastCrc, lastBatch } = next.tombstone ?? sealed;
   return {
     firstNumber: previous.number + 1,

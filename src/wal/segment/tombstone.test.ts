@@ -6,6 +6,7 @@ import { readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
+import { crc32 } from 'node:zlib';
 import {
   assertEntries,
   churnParts,
@@ -17,6 +18,7 @@ import {
 import { temporaryDirectory } from '../../../test/support/temporary-directory.ts';
 import { seedsOf } from '../../../test/support/test-size.ts';
 import { must } from '../../base/assert.ts';
+import { writeUint32 } from '../../base/bytes.ts';
 import { seededRandom } from '../../base/random.ts';
 import { withClosedStore } from '../../offline/stores/engines.ts';
 import { type PartitionWrite, partitionWrite, type Wal, type WalBatch } from '../../ports/wal.ts';
@@ -135,6 +137,11 @@ test('a tombstone has these bytes', () => {
   const bytes = new Uint8Array(Buffer.from(golden.join('').replaceAll(' ', ''), 'hex'));
   assert.deepEqual(encodeTombstone(tombstone), bytes);
   assert.deepEqual(decodeTombstone(bytes, tombstone), tombstone);
+  const withoutCopies = encodeTombstone({ ...tombstone, syncedBatch: 30 });
+  assert.throws(() => decodeTombstone(withoutCopies, tombstone), /no batch follows/);
+  const later = bytes.with(4, 2);
+  writeUint32(later, 0, crc32(later.subarray(4)));
+  assert.throws(() => decodeTombstone(later, tombstone), /version 2/);
   assert.equal(tombstoneName(tombstone), '0000000002-0000000005.tombstone');
 });
 
@@ -172,7 +179,8 @@ for (const [what, change] of Object.entries(changes)) {
 test('the copy of a run that stays does not bring back its replaced end', async () => {
   const log = await openLog();
   await log.write([runPart(1, { index: 1, count: 10, payloadBytes: 1_000 })]);
-  await log.write([runPart(1, { index: 5 })]);
+  await log.churn(1);
+  await log.write([runPart(1, { index: 5 }), runPart(3, { index: 1, payloadBytes: 55_000 })]);
   // Sparse segments make the cleaner copy, and the entries that follow keep the copy's segment.
   for (let id = 10; log.contents().has(segmentName(1)); id++) {
     await log.write([runPart(id, { index: 1, payloadBytes: 12_000 })]);
@@ -180,7 +188,7 @@ test('the copy of a run that stays does not bring back its replaced end', async 
   }
   for (let id = 100; id < 120; id++)
     await log.write([runPart(id, { index: 1, payloadBytes: 4_000 })]);
-  await log.write([compactionPart(1, 5)]);
+  await log.write([compactionPart(1, 5), compactionPart(3, 1)]);
   for (let count = 0; count < 12; count++) {
     await log.churn(1);
     await log.restart();
@@ -257,6 +265,23 @@ test('a segment that its tombstone stands for is ignored, and removed after a sy
   ]);
 });
 
+test('an obsolete tombstone is removed after the segment that it stands for', async () => {
+  const { before, contents, name } = await aroundFirstTombstone();
+  const log = await openLog(contents);
+  await log.wal.write({ writes: [compactionPart(2, 1)], meta: new Map(), sync: true });
+  for (let index = 1; log.contents().has(name); index++)
+    await log.write([runPart(5, { index, payloadBytes: 18_000 }), compactionPart(5, index)]);
+  await log.wal.close();
+  const left = log.contents().set(name, must(contents.get(name), 'it was there'));
+  log.files.restore(left.set(segmentName(2), must(before.get(segmentName(2)), 'it was there')));
+  log.disk.onStep = () => {
+    const names = log.files.contents();
+    assert.ok(names.has(name) || !names.has(segmentName(2)));
+  };
+  await log.wal.open();
+  assert.ok(!log.contents().has(name));
+});
+
 test('a lost, damaged or misnamed tombstone is found', async (t) => {
   const { contents, name } = await aroundFirstTombstone();
   const bytes = must(contents.get(name), 'it is there');
@@ -292,6 +317,15 @@ test('the loss of the segments before or after a tombstone is found', async (t) 
     only((number) => number === 1),
     segmentName(3),
   );
+});
+
+test('a damaged footer before a tombstone is harmless', async (t) => {
+  const { contents, model } = await aroundFirstTombstone();
+  must(contents.get(segmentName(1)), 'it is there').fill(0, -8);
+  await assertReaderFinds(t, contents, model);
+  const log = await openLog(contents);
+  log.model = model;
+  await log.restart();
 });
 
 test('an older copy of the segment before a tombstone is found', async (t) => {
