@@ -99,6 +99,7 @@ async function churn(): Promise<void> {
   const filler = [{ ...payload, bytes: new Uint8Array(batchBytes) }];
   const batchCount = (Number(values['churn-mib']) * mebibyte) / batchBytes;
   const [bytesBefore, runsBefore] = [wal.stats().bytesWritten, keptRunCount];
+  if (batchCount === 0) return;
   let ratioMax = 0;
   for (let count = 1; count <= batchCount; count++) {
     const writes = [nextRun(churningId, filler)];
@@ -134,12 +135,15 @@ async function reopen(): Promise<void> {
   const sample = () => (highest = Math.max(highest, process.memoryUsage().heapUsed));
   const timer = setInterval(sample, 1);
   const startMs = performance.now();
+  const startUsage = process.cpuUsage();
   await reopened.open();
+  const { user, system } = process.cpuUsage(startUsage);
   const openMs = performance.now() - startMs;
   sample();
   clearInterval(timer);
   const inMib = (bytes: number): string => `${((bytes - before) / mebibyte).toFixed(1)} MiB`;
   console.log(`opening ${keptRunCount - trimmedRunCount} runs: ${openMs.toFixed(0)} ms`);
+  console.log(`CPU time of opening: ${((user + system) / 1_000).toFixed(0)} ms`);
   console.log(`heap after opening: ${inMib(heapBytes())}, at most ${inMib(highest)} meanwhile`);
   await readFirstLog(reopened);
   await reopened.close();

@@ -1,9 +1,9 @@
-// Decides when the cleaner (`cleaner.ts`) frees a segment, and which. With ample space, it lets dead
-// data gather, so that it copies little. On a disk that is about to refuse batches it makes a
+// Decides when the cleaner (`cleaner.ts`) frees a segment, and which. With ample space, it lets
+// dead data gather, so that it copies little. On a disk that is about to refuse batches it makes a
 // sweep: it goes through all segments, whatever that costs, until next to nothing is dead.
 //
-// It takes the oldest segment, unless the store has lasting logs, whose entries would then be copied
-// again and again. Such a store frees the segment with the lowest share of live records.
+// It takes the oldest segment, unless the store has lasting logs, whose entries would then be
+// copied again and again. Such a store frees the segment with the lowest share of live records.
 //
 // Some dead space returns with every copy, such as the unused ends of segments. So both ways are
 // bounded by what callers have changed, and an idle store comes to rest.

@@ -85,7 +85,7 @@ function readGroups(store: SegmentStore, groups: readonly WantedRun[][]): Promis
   return Promise.all(groups.map((group) => readGroup(store, group)));
 }
 
-/** Reads the needed runs if some are extents. The segments are not removed between its two steps. */
+/** Reads the needed runs if some are extents. The segments stay until both steps have ended. */
 async function readExtents(
   store: SegmentStore,
   wanted: readonly WantedRun[],

@@ -118,7 +118,9 @@ test('the index of a long log has few elements, while it is written and when it 
   assert.ok((await indexOf(log, 1)).runs.columns.firstIndex.length < 5_000 / 10);
   let readCount = 0;
   await log.wal.read(rangeOf(1, 2));
-  log.disk.beforeStep = async () => void readCount++;
+  log.disk.beforeStep = async () => {
+    readCount += 1;
+  };
   await log.wal.read(rangeOf(1, 2));
   assert.equal(readCount, 2, 'the footer and the run');
   await log.restart();

@@ -38,7 +38,7 @@ export function isIndexLarge(elementCount: number, segmentBytes: number): boolea
   return elementCount > Math.min(plainRunsMax, segmentBytes >>> 6);
 }
 
-/** For each extent: the position, size and CRC-32 of its part of the footer, and its number of runs. */
+/** For each extent: position, size and CRC-32 of its part of the footer, and its number of runs. */
 export type ExtentTable = Uint32Array;
 const tableColumnCount = 4;
 
@@ -138,7 +138,7 @@ export interface ExtentPlace {
 }
 
 /**
- * The runs of an extent. The caller must drop those from where the next element of the index begins.
+ * The runs of an extent. The caller must drop those that the next element has replaced.
  * @throws WAL_CORRUPT both the footer and a record of the segment are damaged
  */
 export async function runsOfExtent(

@@ -1,6 +1,6 @@
 // Removes a segment whose live records the cleaner (`cleaner.ts`) has copied. The oldest one just
-// goes. Any other is replaced by a tombstone (`tombstone.ts`), which also takes in the tombstones on
-// both sides. So there are fewer tombstones than segments, however many segments were removed.
+// goes. Any other is replaced by a tombstone (`tombstone.ts`), which also takes in the tombstones
+// on both sides. So there are fewer tombstones than segments, however many were removed.
 
 import { assert, must } from '../../base/assert.ts';
 import { isOutOfSpace } from '../files/files.ts';

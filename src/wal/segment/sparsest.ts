@@ -26,7 +26,7 @@ export interface Search {
 }
 
 /**
- * Searches the segments before `endNumber`, except the last one. Of equal ones, it finds the oldest.
+ * Searches the segments before `endNumber`, except the last one. The oldest wins a tie.
  * @param excluded segments that cannot be freed now
  */
 export function searchSparsest(

@@ -464,7 +464,9 @@ test('a store that chooses its engine passes on that it has lasting logs', async
   let callCount = 0;
   const wal = lazyWal('simulated', async () => ({
     ...memoryWal(),
-    _allowLastingLogs: () => void callCount++,
+    _allowLastingLogs() {
+      callCount += 1;
+    },
   }));
   wal._allowLastingLogs?.();
   await wal.open();
