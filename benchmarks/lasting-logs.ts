@@ -84,6 +84,8 @@ function fileBytes(): number {
 }
 
 function heapBytes(): number {
+  // The buffers that one collection has found are counted until the next.
+  globalThis.gc?.();
   globalThis.gc?.();
   const { heapUsed, arrayBuffers } = process.memoryUsage();
   return heapUsed + arrayBuffers;
