@@ -110,6 +110,7 @@ export function guardedWal(wal: Wal, observe: Observer): Wal {
     space: () => tryGet('space', () => wal.space?.()),
     blockedMs: () => tryGet('blockedMs', () => wal.blockedMs?.()) ?? 0,
     _freedUnitBytes: wal._freedUnitBytes ?? 0,
+    _allowLastingLogs: () => wal._allowLastingLogs?.(),
     close: async () => wal.close(),
   };
 }

@@ -3,6 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { defineMachine } from '../../../src/index.ts';
+import { memoryWal } from '../../../src/wal/memory.ts';
 import { opened } from '../../support/backups.ts';
 import { journal } from '../../support/journal.ts';
 import { nodeCluster } from '../../support/node-cluster.ts';
@@ -174,4 +175,18 @@ test('no log is named while a member holds the last generation, and one ends the
   await cluster.run(500);
   const { wayBack } = await cluster.drive(cluster.node('b').upgradeStatus());
   assert.deepEqual(wayBack.endedBy, ['namedLogs']);
+});
+
+test('the log store may leave the format of the last release only once a log is named', async () => {
+  await using cluster = nodeCluster({ nodes: 1, machine: undefined });
+  let isAllowed = false;
+  const _allowLastingLogs = (): void => {
+    isAllowed = true;
+  };
+  const node = await cluster.open('a', { wal: { ...memoryWal(), _allowLastingLogs } });
+  await cluster.drive(node.createPartition());
+  await cluster.drive(node.createPartition({ name: 'orders', plan: true }));
+  assert.equal(isAllowed, false);
+  await cluster.drive(node.createPartition({ name: 'orders' }));
+  assert.equal(isAllowed, true);
 });
