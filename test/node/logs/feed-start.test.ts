@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../../src/base/assert.ts';
 import { type FeedEntry, openNode } from '../../../src/index.ts';
+import { processClock } from '../../../src/testing/simulation/platform/process-clock.ts';
 import { opened } from '../../support/backups.ts';
 import { dateOf } from '../../support/continuous-backups.ts';
 import {
@@ -92,6 +93,25 @@ test('the end of a replica that is behind is that of the leader', async () => {
   await log.cluster.run(500);
   await publish(log, 1);
   assert.equal(await nextNumber(log, { next: () => first }), 20);
+});
+
+test('a feed from the end skips no later write on a node that has started with a clock ahead', async () => {
+  await using log = await namedLog();
+  const { cluster } = log;
+  await publish(log, 5);
+  await cluster.close('c');
+  await cluster.run(3_000);
+  cluster.isolate(['c']);
+  const wallOffsetMs = 3_600_000;
+  const clock = processClock({ time: cluster.time, onActivity: () => {}, wallOffsetMs, rate: 1 });
+  const feed = (await cluster.open('c', { clock })).entries(log.id, { from: 'end' });
+  cluster.network.heal();
+  await cluster.run(reviewsMs);
+  await publish(log, 1, { nodeId: 'c' });
+  const first = feed.next();
+  await cluster.run(reviewsMs);
+  await publish(log, 1);
+  assert.equal(await nextNumber(log, { next: () => first }), 5);
 });
 
 test('a feed from the first entry does not begin among those that are about to go', async () => {

@@ -4,7 +4,6 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import { isRetired } from '../../../cluster/partition-map.ts';
-import type { Timestamp } from '../../../ports/clock.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Entry, LogIndex } from '../../../raft/types.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
@@ -30,6 +29,7 @@ import {
   storedIndex,
 } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
+import { type CallTime, timestampOfCall } from './call-time.ts';
 import { type Cursor, checkPartition, isReached, nextPage, searchMsMax } from './sources.ts';
 
 /** Whether an entry comes before the start of a feed. It gets the index that the program knows. */
@@ -52,15 +52,12 @@ const whenUnanswered = retryOn(
   'READ_TIMEOUT',
 );
 
-/**
- * @param calledAt a timestamp that is below those of the writes which this node begins later
- * @throws as `entries`
- */
+/** @throws as `entries` */
 export async function feedStart(
   api: Api,
   cursor: Cursor,
   options: FeedOptions,
-  calledAt: Timestamp,
+  call: CallTime,
 ): Promise<FeedStart> {
   const { from = 1 } = options;
   if (from === 'first') return { index: await firstIndexOf(api, cursor), isEarly: () => false };
@@ -76,6 +73,7 @@ export async function feedStart(
     // call.
     const bounds = await awaitBounds(api, cursor);
     const lastIndex = originalIndex(gaps, bounds.lastIndex);
+    const calledAt = timestampOfCall(api, call);
     const isEarly: IsEarly = ({ index, timestamp }) => index <= lastIndex && timestamp <= calledAt;
     return search(api, cursor, bounds, isEarly);
   }
