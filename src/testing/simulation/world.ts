@@ -32,6 +32,7 @@ import type { ProcessClock } from './platform/process-clock.ts';
 import { type DurableView, newDurableView } from './records/durable-view.ts';
 import type { EventLog } from './records/event-log.ts';
 import type { Fleet } from './records/fleet.ts';
+import type { NamedLogs } from './records/named-logs.ts';
 import type { MachineName } from './records/names.ts';
 import type { Ranges } from './records/ranges.ts';
 import type { ReplicaWatch, Safety } from './records/safety.ts';
@@ -232,6 +233,8 @@ export interface World {
   readonly fleet: Fleet | undefined;
   /** Undefined unless the partitions change in this run. */
   readonly ranges: Ranges | undefined;
+  /** Undefined unless the model of this run creates named logs. */
+  readonly namedLogs: NamedLogs | undefined;
   /** What individual checks remember between two steps. */
   readonly parts: Parts;
   /** Undefined without a model. */
@@ -311,8 +314,9 @@ export function rangesOf({ ranges }: World): Ranges {
 }
 
 /** The application's partitions that exist now. */
-export function partitionIds({ ranges, settings }: World): PartitionId[] {
-  if (ranges !== undefined) return [...ranges.map.entries.keys()];
+export function partitionIds({ ranges, namedLogs, settings }: World): PartitionId[] {
+  const map = ranges?.map ?? namedLogs?.map;
+  if (map !== undefined) return [...map.entries.keys()];
   return Array.from({ length: settings.partitions }, (_, at) => at + 1);
 }
 

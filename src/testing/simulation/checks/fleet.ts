@@ -51,8 +51,9 @@ export function checkFleetNode(world: World, host: Host, layers: Layers): void {
   for (const partition of layers.replicas.partitions.values()) checkConfiguration(world, partition);
 }
 
-function isPartitionRetired({ ranges }: World, partitionId: PartitionId): boolean {
-  return ranges !== undefined && isRetired(ranges.map, partitionId);
+function isPartitionRetired({ ranges, namedLogs }: World, partitionId: PartitionId): boolean {
+  const map = ranges?.map ?? namedLogs?.map;
+  return map !== undefined && isRetired(map, partitionId);
 }
 
 /** Rosters are immutable, so each roster is compared only once. */

@@ -44,6 +44,7 @@ import {
   type World,
 } from '../world.ts';
 import { unsettledFleet } from './fleet-at-rest.ts';
+import { unsettledNamedLogs } from './named-logs-at-rest.ts';
 import { unsettledRanges } from './ranges-at-rest.ts';
 import { awaitsExpiry } from './sessions.ts';
 import { hasYetToSleep } from './sleep.ts';
@@ -111,7 +112,7 @@ function firstUnsettled(world: World): Unsettled | undefined {
   }
   const what = world.fleet === undefined ? undefined : unsettledFleet(world);
   if (what !== undefined) return { partitionId: undefined, what };
-  return world.ranges === undefined ? undefined : unsettledRanges(world);
+  return (world.ranges && unsettledRanges(world)) ?? unsettledNamedLogs(world);
 }
 
 function unsettledHost({ isLost, nodeProcess, expectedLoss }: Host): string | undefined {
@@ -166,6 +167,8 @@ export function membersOfPartition(world: World, partitionId: PartitionId): Node
 /** Checks that all members of each partition have the same state. */
 export async function checkEqualStates(world: World): Promise<void> {
   for (const partitionId of partitionIds(world)) {
+    // Beside state machines, no listener follows a named log.
+    if (world.settings.machines !== 'none' && world.namedLogs?.records.has(partitionId)) continue;
     let first: { readonly nodeId: string; readonly state: string } | undefined;
     const end = lastAppliedPosition(partitionRecord(world.safety, partitionId).order);
     for (const nodeProcess of membersOfPartition(world, partitionId)) {

@@ -50,6 +50,7 @@ function unsettledReplica(
   const actualCounts = countsIn(nodeProcess.machines.get(partitionId)?.tally?.counts ?? new Map());
   if (partition !== undefined && isRetired(map, partitionId))
     return 'keeps a partition that has left the map';
+  if (map.entries.get(partitionId)?.log !== undefined) return undefined;
   if (partition !== undefined && members !== undefined && isMember(members, partition.raft.id)) {
     const range = map.entries.get(partitionId)?.range;
     const expectedCounts = countsIn(keylessCounts.get(partitionId) ?? counts).filter(

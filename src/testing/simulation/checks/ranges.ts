@@ -60,7 +60,8 @@ function followMap(world: World, nodeProcess: NodeProcess, map: PartitionMap): v
     { nodeId: nodeProcess.host.nodeId },
     { version: map.version, owners, changes },
   );
-  for (const { partitionId, origin, range } of map.entries.values()) {
+  for (const { partitionId, origin, range, log } of map.entries.values()) {
+    if (log !== undefined) continue;
     if (origin.kind !== 'created' || range !== undefined || former.entries.has(partitionId))
       continue;
     ranges.keylessCounts.set(partitionId, new Map());

@@ -28,7 +28,7 @@ import { lastAppliedPosition } from '../records/applied-order.ts';
 import type { MachineName } from '../records/names.ts';
 import { partitionRecord } from '../records/safety.ts';
 import { ViolationError } from '../records/violation.ts';
-import { watchedLog } from '../records/watched-log.ts';
+import { type WatchedLog, watchedLog } from '../records/watched-log.ts';
 import { type MachineFate, watchedMachine } from '../records/watched-machine.ts';
 import { isFixed, type NodeProcess, type World } from '../world.ts';
 
@@ -197,6 +197,18 @@ function noteOpened(
   store.isEmptied = false;
 }
 
+/** A named log that is created while a process runs has no `restoreStarted` there. */
+function logOf(
+  { namedLogs, settings, safety }: World,
+  { logs }: NodeProcess,
+  partitionId: PartitionId,
+): WatchedLog | undefined {
+  const isNamed = namedLogs !== undefined && partitionId > settings.partitions;
+  if (isNamed && settings.machines === 'none' && !logs.has(partitionId))
+    logs.set(partitionId, watchedLog(partitionRecord(safety, partitionId).order));
+  return logs.get(partitionId);
+}
+
 /** The listeners that check the entries of a node without state machines, and those of a model. */
 export function logListeners(
   world: World,
@@ -205,7 +217,7 @@ export function logListeners(
 ): NodeListeners {
   const { host, logs } = nodeProcess;
   const onEntry = ({ entry }: { readonly entry: CommittedEntry }): void => {
-    const log = logs.get(entry.partitionId);
+    const log = logOf(world, nodeProcess, entry.partitionId);
     if (nodeProcess.clock.isDead) return;
     const listener = listeners?.[entry.restored ? 'entryRestored' : 'entryReplicated'];
     if (log === undefined) return listener?.({ entry });
@@ -225,8 +237,11 @@ export function logListeners(
     restoreStarted({ partitionId }) {
       if (partitionId === 0) return;
       const log = watchedLog(partitionRecord(world.safety, partitionId).order);
-      const baseIndex = host.durableView.partitions.get(partitionId)?.base.index ?? 0;
-      log.begin(Number(savedIndex?.(partitionId) ?? baseIndex));
+      const stored = host.durableView.partitions.get(partitionId);
+      // A named log delivers all that it keeps.
+      const isNamed = world.namedLogs?.records.has(partitionId) === true;
+      const startIndex = (isNamed ? stored?.compactedIndex : stored?.base.index) ?? 0;
+      log.begin(Number(savedIndex?.(partitionId) ?? startIndex));
       logs.set(partitionId, log);
     },
     entryRestored: onEntry,
@@ -255,7 +270,7 @@ export function noteSkipToCheckpoint(
   partitionId: PartitionId,
   index: LogIndex,
 ): void {
-  const log = nodeProcess.logs.get(partitionId);
+  const log = logOf(world, nodeProcess, partitionId);
   if (log === undefined) return;
   // A program that tells what it has saved must miss nothing.
   if (nodeProcess.layers?.settings.savedIndex !== undefined) return;
@@ -263,6 +278,7 @@ export function noteSkipToCheckpoint(
   world.coverage.logOnlySkipped += 1;
   const { nodeId, durableBefore } = nodeProcess.host;
   const isAllowed =
+    world.namedLogs?.records.has(partitionId) ||
     world.settings.nodeSettings.logOnlyCompaction === 'checkpoint' ||
     durableBefore !== undefined ||
     world.formerMembers.has(`${partitionId} ${nodeId}`);
@@ -275,13 +291,10 @@ export function noteSkipToCheckpoint(
 }
 
 /** Counts the compactions of a log without a state machine, and those that were held back. */
-export function noteLogOnly(
-  { coverage }: World,
-  nodeProcess: NodeProcess,
-  partition: Partition,
-): void {
-  const log = nodeProcess.logs.get(partition.id);
+export function noteLogOnly(world: World, nodeProcess: NodeProcess, partition: Partition): void {
+  const log = logOf(world, nodeProcess, partition.id);
   if (log === undefined) return;
+  const { coverage } = world;
   const { compactedIndex } = partition.raft.log;
   const isJump = compactedIndex === nodeProcess.restoredIndexes.get(partition.id);
   const isShorter = compactedIndex > (log.compactedIndex ?? compactedIndex);

@@ -21,6 +21,7 @@ import type { TraceEvent } from '../../../raft/trace.ts';
 import { Role } from '../../../raft/types.ts';
 import { checkComparisonEvent } from '../checks/comparison.ts';
 import { checkRemoved } from '../checks/fleet.ts';
+import { checkLogStart, noteMembersAt } from '../checks/log-start.ts';
 import { siteOptions } from '../checks/placement.ts';
 import { checkMaps } from '../checks/ranges.ts';
 import { countShortcut, noteMade } from '../checks/shortcuts.ts';
@@ -437,8 +438,9 @@ function onTraceEvent(
   switch (event.type) {
     case 'sent':
       if ('to' in event.message) noteMade(nodeProcess, partitionId, event.message);
-      if (event.message.type === 'installSnapshot')
-        announceFaultPoint(world, 'sendingSnapshot', partitionId, nodeProcess);
+      if (event.message.type !== 'installSnapshot') return;
+      checkLogStart(world, nodeProcess, partitionId, event.message.snapshot);
+      announceFaultPoint(world, 'sendingSnapshot', partitionId, nodeProcess);
       return;
     case 'received':
       return;
@@ -480,6 +482,7 @@ function onTraceEvent(
         announceFaultPoint(world, 'joint', partitionId, nodeProcess);
       }
       noteMembers(world, partitionId, event.confState);
+      noteMembersAt(world, nodeProcess, partitionId);
       break;
     case 'ignored':
       if (!log.isRecording) return;

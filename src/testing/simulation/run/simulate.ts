@@ -58,6 +58,7 @@ import { segmentDisk } from '../platform/segment-disk.ts';
 import { startProcess } from '../processes/node-processes.ts';
 import { eventLog } from '../records/event-log.ts';
 import { newFleet } from '../records/fleet.ts';
+import { newNamedLogs } from '../records/named-logs.ts';
 import { newRanges } from '../records/ranges.ts';
 import { checkSent, newSafety } from '../records/safety.ts';
 import { asViolation, type ViolationError } from '../records/violation.ts';
@@ -111,6 +112,8 @@ export interface ModelOptions {
   /** After the planned faults, nodes are lost, and the others must go on without them. */
   readonly endsWithFailover?: boolean;
   readonly activeModel?: (world: World, clients: Clients) => ActiveModel;
+  /** The model creates named logs, which are then checked, and hit by faults. */
+  readonly hasNamedLogs?: boolean;
   /** The real event loop gets a turn after every step. */
   readonly needsRealTurns?: boolean;
 }
@@ -363,6 +366,7 @@ function newWorld(
     members,
     fleet,
     ranges: settings.hasRanges ? newRanges(settings) : undefined,
+    namedLogs: options.hasNamedLogs ? newNamedLogs() : undefined,
     parts: new Map(),
     activeModel: undefined,
     random: randomStreamOf(seed, 'world'),

@@ -18,6 +18,7 @@ import { quorumIndex } from '../../../raft/quorum.ts';
 import type { RaftState } from '../../../raft/state.ts';
 import { Role } from '../../../raft/types.ts';
 import { checkFleetNode } from '../checks/fleet.ts';
+import { checkNamedLogs } from '../checks/named-logs.ts';
 import { noteStage } from '../checks/range-stages.ts';
 import { checkMaps, checkSourceKept, checkSplitKept } from '../checks/ranges.ts';
 import { checkSessionTable, noteSessionWrite } from '../checks/sessions.ts';
@@ -63,6 +64,7 @@ function checkProcess(world: World, nodeProcess: NodeProcess): void {
   const { layers } = nodeProcess;
   if (layers === undefined) return;
   if (world.ranges !== undefined) checkMaps(world, nodeProcess);
+  if (world.namedLogs !== undefined) checkNamedLogs(world, world.namedLogs, nodeProcess);
   if (world.fleet !== undefined) checkFleetNode(world, nodeProcess.host, layers);
   if (
     layers.node.failure?.code === 'NODE_REMOVED' ||

@@ -7,6 +7,7 @@ import { sleep } from '../../../../src/base/sleep.ts';
 import type { OldStore } from '../../../../src/offline/recovery/survivors.ts';
 import type { CommittedEntry, StateMachine } from '../../../../src/ports/state-machine.ts';
 import type { NodeId } from '../../../../src/ports/transport.ts';
+import { checkNamedLogs } from '../../../../src/testing/simulation/checks/named-logs.ts';
 import { type Clients, pause, think } from '../../../../src/testing/simulation/clients/clients.ts';
 import { injectFault } from '../../../../src/testing/simulation/faults/faults.ts';
 import { oneOf, randomStreamOf } from '../../../../src/testing/simulation/plan/options.ts';
@@ -74,6 +75,7 @@ export function modelProof(
     }),
     counts,
     needsRealTurns: model.needsRealTurns === true,
+    hasNamedLogs: model.hasNamedLogs === true,
     activeModel(world, clients) {
       const parts = model.begin(runOf(world, counts));
       if (parts.delayOf !== undefined) delayItems(world, parts.delayOf);
@@ -127,6 +129,13 @@ function runOf(world: World, counts: Record<string, number>): ModelRun {
     },
     diskOf: (nodeId) => world.hosts.get(nodeId)?.durableView,
     isLost: (nodeId) => world.hosts.get(nodeId)?.isLost === true,
+    namedLog(partitionId) {
+      const logs = must(world.namedLogs, 'the model has named logs');
+      // A caller may learn of an entry before the end of the step that has committed it.
+      for (const nodeProcess of world.activeProcesses)
+        if (!nodeProcess.clock.isDead) checkNamedLogs(world, logs, nodeProcess);
+      return logs.records.get(partitionId);
+    },
     key: (number) => `key${number}`,
     sleep: (ms) => pause(world, ms),
     count(counter) {

@@ -24,6 +24,7 @@ import type {
   ProfileName,
 } from '../../../../src/testing/simulation/plan/profiles.ts';
 import type { ProcessClock } from '../../../../src/testing/simulation/platform/process-clock.ts';
+import type { LogRecord } from '../../../../src/testing/simulation/records/named-logs.ts';
 import type { TrialView } from '../../../../src/testing/simulation/records/trial.ts';
 import type { Rush } from '../../../../src/testing/simulation/world.ts';
 
@@ -42,6 +43,8 @@ export interface Model<
    * this, virtual seconds could pass in such a wait.
    */
   readonly needsRealTurns?: boolean;
+  /** It creates named logs. The simulator then checks their limits, and aims faults at them. */
+  readonly hasNamedLogs?: boolean;
   /** Replaces what the seed has drawn for the cluster. */
   cluster?(random: Random, profile: ProfileName, seed: number): ModelCluster;
   /** Called once per run, before any node starts. The model's state lives in this call. */
@@ -123,6 +126,8 @@ export interface ModelRun<Counter extends string = string> {
   replaceDisk(): void;
   /** Whether the node is down permanently, for example because its disk is damaged. */
   isLost(nodeId: NodeId): boolean;
+  /** What a named log has committed until now. Needs `hasNamedLogs`. */
+  namedLog(partitionId: PartitionId): Readonly<LogRecord> | undefined;
   /** The key with this number, for the model's writes. */
   key(number: number): string;
   /** Waits in true time, for clients and `finish`. An actor uses its process's `sleep`. */
