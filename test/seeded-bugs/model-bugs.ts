@@ -309,7 +309,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'feed',
     seed: 1,
-    places: [{ function: 'feedOf', change: { replace: '>=', by: '>' } }],
+    places: [{ function: 'feedStart', change: { replace: '<', by: '<=', at: 3 } }],
   },
   {
     id: 'feed-shows-uncommitted',

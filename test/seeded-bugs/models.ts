@@ -6,6 +6,7 @@ import { buildBugs } from './build-bugs.ts';
 import { databaseBugs } from './database-bugs.ts';
 import { messageBugs } from './message-bugs.ts';
 import { modelBugs } from './model-bugs.ts';
+import { namedLogBugs } from './named-log-bugs.ts';
 import { recipeBugs } from './recipe-bugs.ts';
 import { savedStateBugs } from './saved-state-bugs.ts';
 import { skipBugs } from './skip-bugs.ts';
@@ -17,6 +18,7 @@ export const bugsOfModels: readonly SeededBug[] = [
   ...messageBugs,
   ...skipBugs,
   ...savedStateBugs,
+  ...namedLogBugs,
   ...buildBugs,
   ...backupBugs,
   ...databaseBugs,
