@@ -225,6 +225,8 @@ function* remarksOn(history: History, { partitionId, stage }: Chosen): Generator
   if (isRangeUncertain(history, stage)) yield 'the copy may lack a part of its range altogether';
   if (replica.hasEarlyGap)
     yield `the entries up to the checkpoint at ${replica.base.index} are damaged; only the state of a state machine keeps their effects`;
+  // A named log has no machine, and so no store of one.
+  if (history.newestMap.entries.get(partitionId)?.log !== undefined) return;
   if (isInMachineStore(replica))
     yield `if the state machine has a store of its own, every new member needs a copy of the one on ${survivor.nodeId}${oldId === partitionId ? '' : `, of partition ${oldId}`}`;
   if (mayStoreHaveLostEntries(stage))

@@ -394,3 +394,13 @@ test('a continuous backup restores the name, the limits and the kept entries (sl
     50,
   );
 });
+
+test('the plan of a recovery asks for no store of a state machine (slow)', async () => {
+  await using old = await namedLog({ bytes: 5_000 });
+  await publish(old, 200);
+  await old.cluster.run(reviewsMs);
+  const stores = await storesOf(old.cluster, 'a');
+  await using fresh = nodeCluster({ seed: 2, machine: undefined });
+  const { warnings } = await recoverInto(fresh, stores);
+  assert.doesNotMatch(JSON.stringify(warnings), /state machine/);
+});
