@@ -187,7 +187,7 @@ export function warningsOf(
     warn(replica.partitionId, [
       `no survivor knows which keys the copy on ${survivor.nodeId} has; some of them may be left out`,
     ]);
-  for (const chosen of partitions) warn(chosen.partitionId, remarksOn(history, chosen));
+  for (const chosen of partitions) warn(chosen.partitionId, remarksOn(survivors, history, chosen));
   const ids = new Set(partitions.map(({ partitionId }) => partitionId));
   for (const { partitionId } of history.committedMap.ranges.filter(
     (each) => !ids.has(each.partitionId),
@@ -216,17 +216,38 @@ function* flawsOf(
     yield `the log on ${nodeId} is damaged; its entries after ${last.index} are not used`;
 }
 
-function* remarksOn(history: History, { partitionId, stage }: Chosen): Generator<string> {
+/** The longest log is chosen even with such damage, so the operator must decide what to lose. */
+function lostEntriesRemark(survivors: readonly Survivor[], { survivor, replica }: Stage): string {
+  const { nodeId } = survivor;
+  const loss = `all entries up to ${replica.start.index} are lost, because the log on ${nodeId} is damaged among them`;
+  const [other] = replicasOf(survivors, replica.partitionId)
+    .filter(
+      ({ replica: { start, last } }) => start.index < Math.min(last.index, replica.start.index),
+    )
+    .sort((a, b) => b.replica.last.index - a.replica.last.index);
+  if (other === undefined) return loss;
+  const { start, last } = other.replica;
+  return `${loss}. The log on ${other.survivor.nodeId} has the entries ${start.index + 1} to ${last.index}; to keep those instead, plan without the directory of ${nodeId}`;
+}
+
+function* remarksOn(
+  survivors: readonly Survivor[],
+  history: History,
+  { partitionId, stage }: Chosen,
+): Generator<string> {
   if (stage === undefined) return;
   const { survivor, replica, parent } = stage;
   const oldId = (parent ?? stage).replica.partitionId;
   if (oldId !== partitionId)
     yield `made from the log of partition ${oldId}, whose entries are applied under the new id; tickets among them get new names`;
   if (isRangeUncertain(history, stage)) yield 'the copy may lack a part of its range altogether';
+  // A named log has no machine, and so neither a state nor a store.
+  if (history.newestMap.entries.get(partitionId)?.log !== undefined) {
+    if (replica.hasEarlyGap) yield lostEntriesRemark(survivors, stage);
+    return;
+  }
   if (replica.hasEarlyGap)
     yield `the entries up to the checkpoint at ${replica.base.index} are damaged; only the state of a state machine keeps their effects`;
-  // A named log has no machine, and so no store of one.
-  if (history.newestMap.entries.get(partitionId)?.log !== undefined) return;
   if (isInMachineStore(replica))
     yield `if the state machine has a store of its own, every new member needs a copy of the one on ${survivor.nodeId}${oldId === partitionId ? '' : `, of partition ${oldId}`}`;
   if (mayStoreHaveLostEntries(stage))

@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import { must } from '../../../src/base/assert.ts';
 import type { CommittedEntry } from '../../../src/index.ts';
 import { baseLimits, replayLimits } from '../../../src/node/replica/snapshots/named-logs.ts';
+import type { OldStore } from '../../../src/offline/recovery/survivors.ts';
 import { processClock } from '../../../src/testing/simulation/platform/process-clock.ts';
 import { backedUp, restored, restoreInto } from '../../support/backups.ts';
 import { lower, restoredAt, settingsFor } from '../../support/continuous-backups.ts';
@@ -403,4 +404,27 @@ test('the plan of a recovery asks for no store of a state machine (slow)', async
   await using fresh = nodeCluster({ seed: 2, machine: undefined });
   const { warnings } = await recoverInto(fresh, stores);
   assert.doesNotMatch(JSON.stringify(warnings), /state machine/);
+});
+
+test('that plan says that damage loses the earlier entries, and who still has them (slow)', async () => {
+  await using old = await namedLog();
+  await publish(old, 1_000);
+  await old.cluster.run(reviewsMs);
+  await old.cluster.crash('b');
+  await publish(old, 1);
+  const [a, b] = (await storesOf(old.cluster, 'ab')) as [OldStore, OldStore];
+  const damaged: OldStore = {
+    ...a,
+    async *items(only) {
+      for await (const item of a.items(only))
+        if (item.kind !== 'run' || item.partitionId !== old.id || item.entries[0]?.index !== 5)
+          yield item;
+    },
+  };
+  await using fresh = nodeCluster({ seed: 2, machine: undefined });
+  const { warnings } = await recoverInto(fresh, [damaged, b]);
+  assert.match(
+    JSON.stringify(warnings),
+    /all entries up to \d+ are lost.*on b.*without the directory of a/,
+  );
 });
