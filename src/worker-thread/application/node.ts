@@ -30,7 +30,7 @@ import type {
   ReadOptions,
   WriteOptions,
 } from '../../node/shared/api/calls.ts';
-import type { FeedEntry, FeedOptions, KeyMove } from '../../node/shared/api/feed.ts';
+import type { FeedEnd, FeedEntry, FeedOptions, KeyMove } from '../../node/shared/api/feed.ts';
 import type { LogHold } from '../../node/shared/api/log.ts';
 import type { KommanderNode, OwnNode } from '../../node/shared/api/node.ts';
 import type { Route } from '../../node/shared/api/routing.ts';
@@ -139,7 +139,7 @@ export function nodeProxy(parts: ProxyParts): KommanderNode {
       splitPartition: proxied('splitPartition'),
       mergePartitions: proxied('mergePartitions'),
     }),
-    entries: (id, options) => feedFrom(thread, id, options, endTimestamp(thread, options)),
+    entries: (id, options) => feedFrom(thread, id, options, seekEnd(thread, id, options)),
     backup: (options) =>
       streamOf<Uint8Array>(thread, options?.signal, (sink, signal) =>
         thread.call('backup', [sink, { signal }]),
@@ -305,25 +305,30 @@ function routeAt(parts: ProxyParts, hash: number): Route {
 }
 
 /** A feed reaches the node's thread only when its first entry is asked for. */
-function endTimestamp(thread: Thread, options: FeedOptions | undefined): Timestamp | undefined {
+function seekEnd(
+  thread: Thread,
+  id: PartitionId,
+  options: FeedOptions | undefined,
+): Promise<FeedEnd> | undefined {
   if (options?.from !== 'end') return undefined;
-  try {
-    return thread.callSync('ask', 'timestamp', []) as Timestamp;
-  } catch (error) {
-    // The feed fails for the same reason.
-    if (!isKommanderError(error)) throw error;
-    return undefined;
-  }
+  const { signal, timeoutMs } = options;
+  const end = thread.call('findEnd', [
+    id,
+    { ...(signal && { signal }), ...(timeoutMs !== undefined && { timeoutMs }) },
+  ]);
+  // The feed fails with that error, if it is ever read.
+  end.catch(() => {});
+  return end;
 }
 
 async function* feedFrom(
   thread: Thread,
   id: PartitionId,
   given: FeedOptions | undefined,
-  _calledAt: Timestamp | undefined,
+  end: Promise<FeedEnd> | undefined,
 ): AsyncGenerator<FeedEntry, void> {
   const { onMove, ...rest } = checkedOptions(given);
-  const options = _calledAt === undefined ? rest : { ...rest, _calledAt };
+  const options = end === undefined ? rest : { ...rest, _end: await end };
   if (onMove !== undefined && typeof onMove !== 'function') throw badArgument('onMove', onMove);
   const items = streamOf<FeedEntry | KeyMove>(thread, options.signal, (sink, signal) =>
     thread.call('entries', [sink, id, { ...options, signal, wantsMoves: onMove !== undefined }]),

@@ -11,6 +11,7 @@
 import { noteHttpCertificates } from '../../node/api/diagnosis/certificate-report.ts';
 import { diagnosisMethods } from '../../node/api/diagnosis/methods.ts';
 import { awaitEntry } from '../../node/api/feed/feed.ts';
+import { findEnd } from '../../node/api/feed/start.ts';
 import { unreadyReasons } from '../../node/api/readiness/verdict.ts';
 import { routeAt } from '../../node/api/routing/route.ts';
 import { awaitMessages } from '../../node/api/services/messages/delivery-wait.ts';
@@ -107,6 +108,7 @@ function methodsOf(parts: ThreadParts): Methods {
         options,
       ),
     awaitEntry: (...given) => awaitEntry(layers.api, ...given),
+    findEnd: (...given) => findEnd(layers.api, ...given),
     queryByKey: (hash, request, options) => routeAt(layers.api, hash).query(request, options),
     entries(sink, id, { wantsMoves, ...options }) {
       const onMove = (move: KeyMove): void => channel.tell(sink.put, move);

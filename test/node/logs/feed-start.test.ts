@@ -5,6 +5,7 @@ import { test } from 'node:test';
 import { must } from '../../../src/base/assert.ts';
 import { type FeedEntry, openNode } from '../../../src/index.ts';
 import { processClock } from '../../../src/testing/simulation/platform/process-clock.ts';
+import { timestampsPerMs } from '../../../src/time/timestamp.ts';
 import { opened } from '../../support/backups.ts';
 import { dateOf } from '../../support/continuous-backups.ts';
 import {
@@ -82,6 +83,31 @@ test('the end is where the log ended at the call, even if the feed is read later
     await publish(log, 2, { nodeId });
     assert.equal(await nextNumber(log, feed), log.count - 2, nodeId);
   }
+});
+
+test('the end does not depend on the clocks for writes that follow through another node', async (t) => {
+  await using log = await namedLog();
+  const { cluster } = log;
+  await publish(log, 10);
+  // As if the clock of b were ahead, by less than its peers would correct.
+  const b = must(cluster.seat('b').layers, 'it is open').replicas.time.hybridClock;
+  const ahead = b.now() + 500 * timestampsPerMs;
+  t.mock.method(b, 'now', () => ahead, { times: 1 });
+  const feed = cluster.node('b').entries(log.id, { from: 'end' });
+  await cluster.run(20);
+  await publish(log, 10);
+  await publish(log, 10, { nodeId: 'b' });
+  await cluster.run(600);
+  await publish(log, 10);
+  assert.equal(await nextNumber(log, feed), 10);
+});
+
+test('a feed from the end that is read too late fails, and skips nothing', async () => {
+  await using log = await namedLog({ bytes: 1_000 });
+  const feed = log.cluster.node('b').entries(log.id, { from: 'end' });
+  await publish(log, 100);
+  await log.cluster.run(reviewsMs);
+  assert.equal((await log.cluster.driveFailure(feed.next())).code, 'ENTRIES_COMPACTED');
 });
 
 test('the end of a replica that is behind is that of the leader', async () => {

@@ -3,12 +3,15 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { encode } from '../../../src/base/codec.ts';
-import type { NodeOptions } from '../../../src/index.ts';
+import { oldestGeneration } from '../../../src/base/release.ts';
+import type { CommittedEntry, NodeOptions } from '../../../src/index.ts';
 import { membersRecordCodec } from '../../../src/node/shared/formats/earlier-members.ts';
 import { metaKeys } from '../../../src/node/shared/formats/meta.ts';
 import { systemClock } from '../../../src/time/system-clock.ts';
+import { asGeneration } from '../../support/earlier-version.ts';
 import { type NodeCluster, nodeCluster } from '../../support/node-cluster.ts';
 import {
+  numberOf,
   numbersFrom,
   type PlainLog,
   publish,
@@ -165,6 +168,52 @@ for (const holder of ['a', 'c']) {
     assert.deepEqual(await numbersFrom(log, 'd'), span(30, 100));
   });
 }
+
+for (const retry of [false, true]) {
+  test(`the listeners of a new member begin after the checkpoint, with retry: ${retry} (slow)`, async () => {
+    await using cluster = clusterWith({ trailingEntries: 30 });
+    const log = await plainLog(cluster);
+    await publish(log, 100, { retry });
+    await checkpoint(log);
+    await publish(log, 10, { retry });
+    const heard: number[] = [];
+    const take = ({ entry }: { entry: CommittedEntry }) => void heard.push(numberOf(entry));
+    const listeners = { entryRestored: take, entryReplicated: take };
+    const d = await cluster.open('d', { join: [cluster.seat('a').endpoint], listeners });
+    await cluster.drive(d.waitForReady({ timeoutMs: 30_000 }));
+    await cluster.converge();
+    assert.deepEqual(heard.splice(0), span(100, 110));
+    const { firstIndex } = statusOn(log, 'd').log;
+    assert.equal(firstIndex, statusOn(log, 'a').log.firstIndex);
+    assert.ok((await numbersFrom(log, 'd', firstIndex)).length > 30);
+    await cluster.crash('d');
+    await cluster.open('d', { join: [cluster.seat('a').endpoint], listeners });
+    await cluster.converge();
+    assert.deepEqual(heard, span(100, 110));
+  });
+}
+
+test('a new member of the last release gets a log that begins there (slow)', async () => {
+  await using cluster = clusterWith({
+    trailingEntries: 30,
+    holdGeneration: oldestGeneration,
+    listeners: { entryReplicated() {} },
+  });
+  const log = await plainLog(cluster);
+  await publish(log, 100, { retry: false });
+  await checkpoint(log);
+  await publish(log, 10, { retry: false });
+  // Such a node asks for no base, like one that listens only later.
+  const transport = asGeneration(oldestGeneration, cluster.network.transport());
+  const d = await cluster.open('d', {
+    join: [cluster.seat('a').endpoint],
+    transport,
+    listeners: {},
+  });
+  await cluster.drive(d.waitForReady({ timeoutMs: 30_000 }));
+  const { firstIndex } = statusOn(log, 'd').log;
+  assert.deepEqual(await numbersFrom(log, 'd', firstIndex), span(100, 110));
+});
 
 test('a node without a replica, or one that is still joining, refuses a hold', async () => {
   await using cluster = clusterWith({});

@@ -1,5 +1,5 @@
-// Remembers when a feed from `'end'` was asked for. The end of the log is learnt only later, so the
-// timestamps of the entries must tell which of them were written after the call.
+// Remembers when a feed from `'end'` was asked for. The end of the log is learnt a round trip
+// later, so the timestamps of the entries must tell which of them were written after the call.
 
 import type { Timestamp } from '../../../ports/clock.ts';
 import { clockToleranceMs } from '../../../time/steady-clock.ts';
@@ -14,11 +14,10 @@ export interface CallTime {
   readonly stepCount: number;
 }
 
-/** @param timestamp that of the call, if another thread has made it */
-export function callTimeOf(api: Api, timestamp: Timestamp | undefined): CallTime {
+export function callTimeOf(api: Api): CallTime {
   const { hybridClock, highestTimestamp, stepCount } = api.time;
   return {
-    timestamp: timestamp ?? Math.max(hybridClock.now(), highestTimestamp),
+    timestamp: Math.max(hybridClock.now(), highestTimestamp),
     monotonicMs: nowMs(api),
     stepCount,
   };

@@ -17,7 +17,13 @@ import {
   partitionOf,
   storedFrom,
 } from '../../replica/index.ts';
-import type { FeedEntry, FeedOptions, WaitLimits } from '../../shared/index.ts';
+import type {
+  FeedEnd,
+  FeedEntry,
+  FeedOptions,
+  WaitLimits,
+  WaitOptions,
+} from '../../shared/index.ts';
 import {
   badArgument,
   gapsOf,
@@ -29,8 +35,15 @@ import {
   storedIndex,
 } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
-import { type CallTime, timestampOfCall } from './call-time.ts';
-import { type Cursor, checkPartition, isReached, nextPage, searchMsMax } from './sources.ts';
+import { callTimeOf, timestampOfCall } from './call-time.ts';
+import {
+  type Cursor,
+  checkPartition,
+  isReached,
+  newCursor,
+  nextPage,
+  searchMsMax,
+} from './sources.ts';
 
 /** Whether an entry comes before the start of a feed. It gets the index that the program knows. */
 type IsEarly = (entry: Pick<FeedEntry, 'index' | 'timestamp'>) => boolean;
@@ -53,13 +66,35 @@ const whenUnanswered = retryOn(
 );
 
 /** @throws as `entries` */
+export async function findEnd(
+  api: Api,
+  partitionId: PartitionId,
+  options: WaitOptions,
+): Promise<FeedEnd> {
+  const call = callTimeOf(api);
+  const cursor = newCursor(api, partitionId, options);
+  // The answer may include writes that the caller has begun since the call.
+  const bounds = await awaitBounds(api, cursor);
+  const lastIndex = originalIndex(gapsOf(api.cluster.genesis.gaps, partitionId), bounds.lastIndex);
+  const end = { lastIndex, timestamp: timestampOfCall(api, call) };
+  const { index } = await search(api, cursor, bounds, isUpTo(end));
+  return { ...end, index };
+}
+
+export function startAtEnd(end: FeedEnd): FeedStart {
+  return { index: end.index, isEarly: isUpTo(end) };
+}
+
+function isUpTo(end: Omit<FeedEnd, 'index'>): IsEarly {
+  return ({ index, timestamp }) => index <= end.lastIndex && timestamp <= end.timestamp;
+}
+
+/** @throws as `entries` */
 export async function feedStart(
   api: Api,
   cursor: Cursor,
-  options: FeedOptions,
-  call: CallTime,
+  from: Exclude<FeedOptions['from'], 'end' | undefined>,
 ): Promise<FeedStart> {
-  const { from = 1 } = options;
   if (from === 'first') return { index: await firstIndexOf(api, cursor), isEarly: () => false };
   if (from instanceof Date) {
     const timeMs = from.getTime();
@@ -68,15 +103,6 @@ export async function feedStart(
     return search(api, cursor, await awaitBounds(api, cursor), isEarly);
   }
   const gaps = gapsOf(api.cluster.genesis.gaps, cursor.partitionId);
-  if (from === 'end') {
-    // The end is learnt only now, and may lie after writes that the caller has begun since the
-    // call.
-    const bounds = await awaitBounds(api, cursor);
-    const lastIndex = originalIndex(gaps, bounds.lastIndex);
-    const calledAt = timestampOfCall(api, call);
-    const isEarly: IsEarly = ({ index, timestamp }) => index <= lastIndex && timestamp <= calledAt;
-    return search(api, cursor, bounds, isEarly);
-  }
   if (!Number.isSafeInteger(from) || from < 1)
     throw badArgument(
       'from',

@@ -16,6 +16,7 @@ import { breaksPromise } from '../reads/promises.ts';
 import { noteAcknowledged } from '../sending/calling-followers.ts';
 import { passesSkipGate } from '../skip-gate.ts';
 import { noteCandidate } from '../sleep/sleeping.ts';
+import { awaitsLeadersBase } from '../snapshots/leaders-base.ts';
 import {
   beginSnapshotReceive,
   endSnapshotReceive,
@@ -105,7 +106,9 @@ function receiveMessage(
   // deposed leader's announcement goes straight to the core, which answers it, so that the current
   // leader's transfer continues.
   if (message.type === 'installSnapshot' && message.term >= partition.raft.currentTerm) {
-    beginSnapshotReceive(replicas, partition, from, message);
+    const receiveAgain = (): void => receiveForPartition(replicas, from, item);
+    if (!awaitsLeadersBase(replicas, partition, { from, message }, receiveAgain))
+      beginSnapshotReceive(replicas, partition, from, message);
     return;
   }
   if (replicas.settings.electionPriority === 0) noteElectionMessage(replicas, partition, message);

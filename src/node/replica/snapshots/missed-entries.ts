@@ -8,6 +8,7 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { continuousBackupOwner } from '../state/snapshots.ts';
 import { storeMeta, storeMetaLazily } from '../storage/queue.ts';
+import { skipToLeadersBase } from './leaders-base.ts';
 
 /** The partitions that are recorded. More would not change the advice. */
 export const missedPartitionsMax = 100;
@@ -15,15 +16,15 @@ export const missedPartitionsMax = 100;
 /** Called when a snapshot at `index` is queued, so that the record is stored no later than it. */
 export function noteMissedEntries(replicas: Replicas, partition: Partition, index: LogIndex): void {
   const { id: partitionId, machine, gaps } = partition;
-  const throughIndex = originalIndex(gaps, index);
   for (const { owner, fromIndex } of partition.retention.holds) {
     if (fromIndex > index || owner === continuousBackupOwner) continue;
-    const fields = { partitionId, owner, throughIndex };
+    const fields = { partitionId, owner, throughIndex: originalIndex(gaps, index) };
     replicas.observe({ level: 'warn', name: 'held-entries-missed', fields });
   }
   if (machine !== undefined || replicas.settings.savedIndex !== undefined) return;
   // What a named log skips has passed its limits.
   if (partition.namedLog !== undefined) return;
+  const throughIndex = originalIndex(gaps, skipToLeadersBase(replicas, partition, index));
   // Such a snapshot only says where a restored or recovered log begins.
   if (throughIndex === 0) return;
   const { missedIndexes } = replicas.checkpoints;
@@ -33,7 +34,7 @@ export function noteMissedEntries(replicas: Replicas, partition: Partition, inde
   }
   if (!replicas.events.hasHadRestoreListener) return;
   const reason =
-    'the leader has compacted entries that this node lacks, and there is no state machine to make a snapshot; the log now begins after throughIndex, and entryRestored delivers nothing before that';
+    'the leader has compacted entries that this node lacks, and there is no state machine to make a snapshot; the listeners get only the entries after throughIndex';
   const fields = { partitionId, throughIndex, reason };
   replicas.observe({ level: 'warn', name: 'entries-missed', fields });
 }

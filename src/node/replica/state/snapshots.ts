@@ -57,6 +57,8 @@ export interface Snapshots {
   /** Resolves when no received snapshot is being written. Never rejects. */
   pendingReceive: Promise<void>;
   search: LogSearch | undefined;
+  /** The base of the leader that has announced a snapshot at this index (`leaders-base.ts`). */
+  leadersBase: { readonly snapshotIndex: LogIndex; readonly index: LogIndex } | undefined;
   /**
    * What the metadata says of the machine's own store (`metaKeys.ownStore`); may be empty.
    * @owner replica/machine-store
@@ -112,6 +114,7 @@ export function newSnapshots(latest: Snapshot | undefined): Snapshots {
     draftName: undefined,
     pendingReceive: resolved,
     search: undefined,
+    leadersBase: undefined,
     storeNote: '',
     recoveredStore: undefined,
     formerStoreIndex: 0,
