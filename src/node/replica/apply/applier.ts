@@ -53,7 +53,7 @@ import {
   wantCheckpoint,
 } from '../snapshots/checkpoints.ts';
 import { noteEarlierMembers } from '../snapshots/earlier-members.ts';
-import { countEntries, noteLogReplaced } from '../snapshots/log-limits.ts';
+import { entryCounter, noteLogReplaced } from '../snapshots/log-limits.ts';
 import { emptyMachine } from '../snapshots/range-machine.ts';
 import { ignoresCheckpoint } from '../snapshots/restore-listener.ts';
 import { restoreState } from '../snapshots/restoring.ts';
@@ -205,8 +205,11 @@ function applyEntries(
   partition: Partition,
   committedEntries: readonly Entry[],
 ): Promise<void> | undefined {
-  if (partition.namedLog !== undefined) countEntries(replicas, partition, committedEntries);
   const hasSessionEntries = committedEntries.some(isSystemType);
+  // Session entries are counted when they are decoded.
+  const count = hasSessionEntries ? undefined : entryCounter(replicas, partition);
+  if (count !== undefined)
+    for (const entry of originalEntries(partition.gaps, committedEntries)) count(entry);
   const entries = hasSessionEntries
     ? committedEntries
     : skipAlreadyApplied(replicas, partition, committedEntries);

@@ -6,13 +6,11 @@ import type { RetentionLimits } from '../../../cluster/named-logs.ts';
 import type { Entry, LogIndex } from '../../../raft/types.ts';
 import {
   effectsOf,
-  isSystemType,
-  originalEntries,
   originalIndex,
   payloadDataStart,
   payloadTimestamp,
   retryElectionTimeouts,
-  sessionEntryIn,
+  type SessionEntry,
   storedIndex,
 } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
@@ -51,30 +49,25 @@ export function noteCompacted({ namedLog, gaps, raft }: Partition): void {
     cutMarks(namedLog.marks, originalIndex(gaps, raft.log.compactedIndex));
 }
 
-/** Counts the application's committed entries, before they are delivered. */
-export function countEntries(
-  replicas: Replicas,
-  partition: Partition,
-  entries: readonly Entry[],
-): void {
-  const { marks } = stateOf(partition);
+/** Takes a committed entry with its original index, and what it holds if it is a session entry. */
+type EntryCounter = (entry: Entry, content?: SessionEntry) => void;
+
+/** Counts the application's entries as they are applied; undefined unless the log is named. */
+export function entryCounter(replicas: Replicas, partition: Partition): EntryCounter | undefined {
+  if (partition.namedLog === undefined) return undefined;
+  const { marks } = partition.namedLog;
   const steps = markStepsOf(limitsOfLog(replicas, partition));
-  for (const entry of originalEntries(partition.gaps, entries)) {
-    const bytes = dataBytesOf(entry);
+  return (entry, content) => {
+    const bytes = dataBytesOf(entry, content);
     if (bytes > 0) addEntry(marks, steps, entry.index, bytes, payloadTimestamp(entry));
-  }
+  };
 }
 
 /** Empty data counts as one byte, or such entries would never pass a limit. */
-function dataBytesOf(entry: Entry): number {
-  if (!isSystemType(entry)) return entry.end - payloadDataStart(entry) || 1;
-  const content = must(
-    sessionEntryIn(entry),
-    'only sessions put commands into entries of their own',
-  );
+function dataBytesOf(entry: Entry, content: SessionEntry | undefined): number {
+  if (content === undefined) return entry.end - payloadDataStart(entry) || 1;
   let bytes = 0;
-  if (content.kind !== 'placeholder')
-    for (const { data } of effectsOf(content)) bytes += data.byteLength || 1;
+  for (const { data } of effectsOf(content)) bytes += data.byteLength || 1;
   return bytes;
 }
 
