@@ -103,6 +103,11 @@ const examples: Readonly<Record<string, Example>> = {
       return JSON.parse(Buffer.from((await node.route(key).query(Buffer.from(key))).answer)).length;
     }`,
   },
+  'docs/low-level/named-logs.md': {
+    text: programOf('docs/low-level/named-logs.md'),
+    add: `async (node, id) =>
+      (${addToLog})(node, (await node.createPartition({ name: 'log-' + id })).partitionId)`,
+  },
   'docs/low-level/raw-writes.md': {
     text: programOf('docs/low-level/raw-writes.md'),
     add: `(node, id) => node.service(wallet).deposit({ account: 'bo-' + id, cents: 1 })`,

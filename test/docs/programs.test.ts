@@ -43,6 +43,7 @@ const filesWithTest: readonly string[] = [
   'docs/build/testing.md file=wallet.test.ts needs=vitest',
   'docs/build/web-pages.md file=api.ts',
   'docs/build/web-pages.md file=board.ts',
+  'docs/low-level/named-logs.md file=broker.ts',
   'docs/operate/security.md file=leader.mjs',
   'docs/operate/services.md file=notes.ts',
 ];

@@ -7,18 +7,19 @@
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { existsSync, globSync } from 'node:fs';
-import { symlink, writeFile } from 'node:fs/promises';
+import { readFile, symlink, writeFile } from 'node:fs/promises';
 import path from 'node:path';
 import { after, test } from 'node:test';
 import { promisify } from 'node:util';
 import { build, transform } from 'esbuild';
+import { NodeProcess } from '../support/node-process.ts';
 import {
   packageJson,
   packedFiles,
   readmeExamples,
   userProject,
 } from '../support/packed-package.ts';
-import { complaintsOfCompiler, linksOf, read, root } from '../support/pages.ts';
+import { complaintsOfCompiler, linksOf, read, root, withFreePorts } from '../support/pages.ts';
 
 const execute = promisify(execFile);
 
@@ -255,6 +256,20 @@ test(
     assert.equal(again, "{ refusal: 'TAKEN', details: { by: 'Ada' } }\n");
   },
 );
+
+test('the broker of the examples runs from a copy of its folder', async (t) => {
+  const cwd = bare.directory;
+  for (const file of ['broker.ts', 'main.ts']) {
+    const text = await readFile(
+      path.join(cwd, 'node_modules/kommander/examples/broker', file),
+      'utf8',
+    );
+    await writeFile(path.join(cwd, file.replace('main', 'broker-main')), await withFreePorts(text));
+  }
+  const nodes = ['a', 'b', 'c'].map((id) => new NodeProcess(['broker-main.ts', id], { cwd, t }));
+  for (const node of nodes) await node.prints('got order');
+  for (const node of nodes) assert.equal(await node.end('SIGTERM'), 0);
+});
 
 test('it serves the dashboard, and every file that this leads to', onOldestNode, async () => {
   const program = String.raw`
