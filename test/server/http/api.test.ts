@@ -219,6 +219,7 @@ test('status tells node, cluster, roster and every partition, absent values as n
     compactedIndex: 0,
     log: {
       entries: 1,
+      firstIndex: 1,
       checkpointIndex: 0,
       entriesSinceCheckpoint: 1,
       bytesSinceCheckpoint: 64,
