@@ -224,6 +224,12 @@ export function machineField(
   return machine === undefined ? {} : { machine };
 }
 
+/** The entry of the log that has this name. */
+export function logEntry(map: PartitionMap, name: string): MapEntry | undefined {
+  const partitionId = map.logIds.get(name);
+  return partitionId === undefined ? undefined : map.entries.get(partitionId);
+}
+
 /** The name and limits of a named log, as fields of a public value: absent for other partitions. */
 export function logFields(map: PartitionMap, partitionId: PartitionId): Partial<NamedLog> {
   const log = map.entries.get(partitionId)?.log;

@@ -43,6 +43,14 @@ export function backgroundOperation(control: Control, signal?: AbortSignal): Ope
   return { control, limits: { deadlineMs, signal }, isChanging: true };
 }
 
+/**
+ * For the checks before a change. They get only the timeout of one write, not the minutes of the
+ * whole call. So if a partition has no leader, the call fails soon, and before anything is changed.
+ */
+export function checksOf(operation: Limited): Operation {
+  return { control: operation.control, limits: writeLimits(operation), isChanging: false };
+}
+
 /** The limits of one write within the operation. */
 export function writeLimits(operation: Limited): WaitLimits {
   return within(operation, operation.control.settings.proposalTimeoutMs);

@@ -5,7 +5,7 @@ import { must } from '../../../base/assert.ts';
 import { invalidOption } from '../../../base/errors.ts';
 import { existingLog, nextMap, partitionBusy } from '../../../cluster/map-commands.ts';
 import { checkedLimits, checkedLogName } from '../../../cluster/named-logs.ts';
-import type { MapEntry, PartitionMap } from '../../../cluster/partition-map.ts';
+import { logEntry, type MapEntry, type PartitionMap } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import {
   checkEntryFeature,
@@ -19,7 +19,7 @@ import type { CreatePartitionOptions, PartitionChange, WaitOptions } from '../..
 import { checkedOptions, limitsOf } from '../../shared/index.ts';
 import { checkedPlacement, firstReplicas, tryAddLatecomers } from '../balance/replica-placement.ts';
 import { awaitMapChange, commitMap, refreshMap } from '../map/map-commands.ts';
-import { checkedPlan, type Operation, writeLimits } from '../operation.ts';
+import { checkedPlan, checksOf, type Operation } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 import { changeMsMax, infoOf } from './partition-info.ts';
 
@@ -55,26 +55,20 @@ export async function createLog(
   const wanted = { log, placement: checkedPlacement(control, options) };
   const isPlan = checkedPlan(options);
   const limits = limitsOf(control, options, changeMsMax);
-  const checks: Operation = {
-    control,
-    limits: writeLimits({ control, limits }),
-    isChanging: false,
-  };
+  const checks = checksOf({ control, limits });
   await refreshMap(control, checks.limits);
   const existing = existingLog(control.cluster.map, wanted);
   if (existing !== undefined) return changeOf(control, control.cluster.map, existing);
   await awaitReleases(checks);
   const replicas = await firstReplicas(checks, wanted.placement);
   const command = { kind: 'createLog', ...wanted, ...replicas } as const;
-  const entryIn = (map: PartitionMap): MapEntry | undefined =>
-    map.entries.get(map.logIds.get(log.name) ?? 0);
   const plannedMap = nextMap(control.cluster.map, command, control.cluster.roster);
-  const planned = must(entryIn(plannedMap), 'the command has made or found the log');
+  const planned = must(logEntry(plannedMap, log.name), 'the command has made or found the log');
   if (isPlan) return changeOf(control, plannedMap, planned);
   const { version } = await commitMap(control, command, limits, untilKnown);
   await awaitMapChange(control, limits, { partitionId: planned.partitionId, version });
   const { map } = control.cluster;
-  const entry = entryIn(map);
+  const entry = logEntry(map, log.name);
   if (entry === undefined) throw partitionBusy(0, `the log "${log.name}" has just been removed`);
   await tryAddLatecomers(control, entry.partitionId, limits.signal);
   return changeOf(control, map, entry);
