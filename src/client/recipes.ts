@@ -3,8 +3,9 @@
 
 import { isKommanderError, KommanderError } from '../base/errors.ts';
 import { printToConsole } from '../base/standard-error.ts';
-import { newContext, waitedMsOf } from '../recipes/calls/context.ts';
+import { newContext } from '../recipes/calls/context.ts';
 import { longPollingLink, type RemoteLink } from '../recipes/calls/long-polls.ts';
+import { waitedMsOf } from '../recipes/calls/start-time.ts';
 import { isUrgent } from '../recipes/calls/urgent-commands.ts';
 import { jsonTextOf, type OperationCall } from '../recipes/operation.ts';
 import { type SharedRecipes, sharedRecipes } from '../recipes/shared.ts';

@@ -11,7 +11,7 @@ import { command, defineMachine, type NodeOptions, query } from '../../src/index
 import { drawKeyForRetries } from '../../src/node/api/services/calls/drawn-keys.ts';
 import type { MachineKeys } from '../../src/node/api/services/calls/machine-keys.ts';
 import type { OwnNode } from '../../src/node/shared/api/node.ts';
-import { waitedMsOf, withStartTime } from '../../src/recipes/calls/context.ts';
+import { waitedMsOf, withStartTime } from '../../src/recipes/calls/start-time.ts';
 import { openRecipes, type Queue, recipeMachine } from '../../src/recipes/index.ts';
 import type { Schema } from '../../src/services/commands/schema.ts';
 import { virtualClock } from '../../src/testing/virtual-clock.ts';

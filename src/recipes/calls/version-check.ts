@@ -4,14 +4,8 @@
 
 import { isKommanderError } from '../library.ts';
 import { aName, type Operation, operation } from '../operation.ts';
-import {
-  ask,
-  type Context,
-  checkWrite,
-  type RecipeWriteOptions,
-  send,
-  withStartTime,
-} from './context.ts';
+import { ask, type Context, checkWrite, type RecipeWriteOptions, send } from './context.ts';
+import { withStartTime } from './start-time.ts';
 
 /**
  * Whether the partition has version 2. Version 1 lacks `queuedSize`. The field `name` is only for

@@ -83,6 +83,12 @@ export interface ReplicatedMap<Value> {
   watch(options?: WatchOptions): AsyncGenerator<MapChange<Value>, void, undefined>;
 }
 
+/**
+ * The name that watchers wait for. All maps share one history, so a watcher must move on with the
+ * changes of the other maps too, or the history would drop its revision.
+ */
+export const anyMap = 'any map';
+
 const checkWatch = optionsCheck({ prefix: anOption, after: anOption, signal: anOption });
 const checkOptions = optionsCheck({ ...writeOptions, ifRevision: anOption });
 const checkSet = optionsCheck({ ...writeOptions, ifRevision: anOption, ttlMs: anOption });
@@ -132,7 +138,8 @@ async function* watchMap<Value>(
     return page.changes.length > 0 ? page.changes : undefined;
   }
   for (;;) {
-    for (const change of await waitFor(context, { signal: options.signal }, nextChanges)) {
+    const wait = { signal: options.signal, name: anyMap };
+    for (const change of await waitFor(context, wait, nextChanges)) {
       if (options.signal?.aborted) throw aborted(options.signal);
       yield entryOf(change);
     }

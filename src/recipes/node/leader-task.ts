@@ -10,7 +10,8 @@ import type { LeaseOptions } from '../leases/request.ts';
 import { errorText, onAbort } from '../library.ts';
 import { type Lock, lockOf } from '../locks/lock.ts';
 import { optionsCheck } from '../operation.ts';
-import { announceLeaderTask, type NodeContext } from './partition.ts';
+import { announceLeaderTask } from './own-methods.ts';
+import type { NodeContext } from './partition.ts';
 
 /**
  * Works until `signal` is aborted. The run has ended when that has happened and the returned
@@ -65,7 +66,7 @@ export function startLeaderTask(
   let isRunning = false;
 
   const watchedTask: Task = async (run) => {
-    const announceEnd = announceLeaderTask(context);
+    const announceEnd = announceLeaderTask(context.node, context.partition.partitionId);
     isRunning = true;
     try {
       await task(run);

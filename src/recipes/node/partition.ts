@@ -14,19 +14,15 @@ import {
   type TypedMachine,
   type TypedPartition,
 } from '../../index.ts';
-import {
-  type Context,
-  ignoreFailure,
-  type Link,
-  type RecipeWriteOptions,
-  waitedMsOf,
-} from '../calls/context.ts';
+import type { Context, Link, RecipeWriteOptions } from '../calls/context.ts';
+import { waitedMsOf } from '../calls/start-time.ts';
 import { isUrgent } from '../calls/urgent-commands.ts';
 import { falseIfRefused } from '../calls/version-check.ts';
 import { momentOf } from '../leases/moments.ts';
 import { jsonTextOf, type OperationCall, type Version } from '../operation.ts';
 import type { State } from '../state.ts';
 import { idle, type Queries, versionOf } from './all-operations.ts';
+import type { OwnMethods } from './own-methods.ts';
 
 export interface NodeLink extends Link {
   readonly node: KommanderNode;
@@ -34,12 +30,6 @@ export interface NodeLink extends Link {
 }
 
 export type NodeContext = Context & NodeLink;
-
-/** Every node has these private methods. */
-interface OwnMethods {
-  _lacksQuorum?(partitionId: PartitionId | undefined): boolean;
-  _countLeaderTask?(partitionId: PartitionId, change: 1 | -1): Promise<void>;
-}
 
 /**
  * With a sequence, a key keeps STATE_FULL as its result. A push needs that, because it has then
@@ -157,18 +147,6 @@ function lacksQuorum(node: KommanderNode, partition: NodeLink['partition']): boo
     if (!isKommanderError(error)) throw error;
   }
   return (node as OwnMethods)._lacksQuorum?.(partitionId) === true;
-}
-
-/**
- * Tells the node that a leader task begins, so that it keeps the partition although its event loop
- * is busy. @returns the function to call when the task has ended
- */
-export function announceLeaderTask({ node, partition: { partitionId } }: NodeLink): () => void {
-  // The call fails only if the node's thread has ended.
-  const count = (change: 1 | -1): void =>
-    void (node as OwnMethods)._countLeaderTask?.(partitionId, change).catch(ignoreFailure);
-  count(1);
-  return () => count(-1);
 }
 
 /** @throws INVALID_ARGUMENT, UNKNOWN_PARTITION */

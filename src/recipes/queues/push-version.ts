@@ -8,8 +8,9 @@
 //   share it, which costs the replicas far less than one command each.
 
 import type { Context, RecipeWriteOptions } from '../calls/context.ts';
-import { ask, ignoreFailure, send, withStartTime, writeOptions } from '../calls/context.ts';
+import { ask, ignoreFailure, send, writeOptions } from '../calls/context.ts';
 import { copyable } from '../calls/copyable.ts';
+import { withStartTime } from '../calls/start-time.ts';
 import { switched } from '../calls/version-check.ts';
 import { isJson, isKommanderError, partOf } from '../library.ts';
 import { anOption, optionsCheck } from '../operation.ts';

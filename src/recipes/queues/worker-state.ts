@@ -2,6 +2,7 @@
 // write that reports ended jobs and takes new ones (`exchange.ts`).
 
 import type { Context } from '../calls/context.ts';
+import { wakeNamed } from '../calls/state-waits.ts';
 import type { LeaseRequest } from '../leases/table.ts';
 import type { Timer } from '../library.ts';
 import type { Retries } from '../state.ts';
@@ -47,6 +48,8 @@ export function noteGrant<Value>(
 ): void {
   const askAgain = (): void => noteGrant(worker, { ready: 1 }, wasEmpty);
   worker.heldBack?.timer.cancel();
+  // The worker may have passed over a new job, because it has counted it among those held back.
+  if (worker.heldBack !== undefined) wakeNamed(worker.context, worker.request.name);
   worker.heldBack = count
     ? { count, timer: worker.context.clock.setTimer(suspectDelayMs, askAgain) }
     : undefined;

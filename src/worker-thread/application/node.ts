@@ -85,6 +85,7 @@ export function nodeProxy(parts: ProxyParts): KommanderNode {
     _readLog: (range) => thread.call('_readLog', [range]),
     _noteHttpCertificates: (state) => thread.call('_noteHttpCertificates', [state]),
     _unreadyReasons: () => thread.call('_unreadyReasons', []),
+    _readsHere: (...given) => thread.call('_readsHere', given),
     _countLeaderTask: (...given) => thread.call('_countLeaderTask', given),
     _memoryStatus: () => thread.call('_memoryStatus', []),
     _cancelTimers: (...given) => thread.call('_cancelTimers', given),

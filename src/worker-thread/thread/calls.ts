@@ -20,6 +20,7 @@ import { migrateFirst } from '../../node/api/upgrade/migrate-first.ts';
 import { awaitMachinePartitions } from '../../node/control/partitions/named-partitions.ts';
 import type { Layers } from '../../node/layers.ts';
 import { leaveCluster } from '../../node/node.ts';
+import { isReadHere } from '../../node/replica/calls/remote.ts';
 import { countLeaderTask } from '../../node/replica/lag/busy-loop.ts';
 import { partitionMoved, routedVersion } from '../../node/replica/range-versions.ts';
 import { partitionOf } from '../../node/replica/replicas.ts';
@@ -121,6 +122,7 @@ function methodsOf(parts: ThreadParts): Methods {
     _readLog: (range) => layers.replicas.wal.read(range),
     _noteHttpCertificates: async (state) => noteHttpCertificates(layers.api, state),
     _unreadyReasons: async () => unreadyReasons(layers.api),
+    _readsHere: async (id) => isReadHere(layers.replicas, partitionOf(layers.replicas, id)),
     _countLeaderTask: async (id, change) => countLeaderTask(layers.replicas, id, change),
     _memoryStatus: async () => layers.replicas.memoryWatch.status,
     _cancelTimers: (timers, options) => cancelTimers(layers.api, timers, options),

@@ -16,8 +16,10 @@ import { send } from '../../../src/recipes/calls/context.ts';
 import { recipeMachine } from '../../../src/recipes/index.ts';
 import { release } from '../../../src/recipes/leases/table.ts';
 import { serveRecipes } from '../../../src/recipes/node/remote-recipes.ts';
+import { wakeLimits } from '../../../src/recipes/node/waking.ts';
 import { memoryNetwork } from '../../../src/transport/memory.ts';
 import { memoryWal } from '../../../src/wal/memory.ts';
+import { lowerLimits } from '../../support/lower-limits.ts';
 
 /** Milliseconds for which the client asks a node to hold a query. */
 const heldMs = 4_000;
@@ -50,6 +52,8 @@ test('a client that waits sends nothing until something changes, and its waits s
 });
 
 test('a request that waits for a lock keeps its place past its lease (slow)', async (t) => {
+  // Nothing but the time of its renewal wakes the request.
+  lowerLimits(t, wakeLimits, { sweepMs: Infinity });
   await using stage = await openStage(t);
   const { service, finish } = stage;
   const first = await finish(acquire(service, { 'lease-ms': '3000' }));

@@ -96,7 +96,8 @@ export const model: Model = {
           exchange((at) => at.query(call, { consistency }), limits),
         awaitChange(call, unlike, signal) {
           const limits = { timeoutMs: heldMs, signal: new AbortController().signal };
-          const serve = (at: NodeContext) => awaitChange(at, { call, unlike }, limits);
+          const checked = checkedCall(call).call;
+          const serve = (at: NodeContext) => awaitChange(at, { call: checked, unlike }, limits);
           return exchange(serve, { signal }, heldMs + attemptMs);
         },
         isTransient: ({ retryable }) => retryable,

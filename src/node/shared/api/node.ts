@@ -519,6 +519,8 @@ export interface OwnNode extends KommanderNode {
   readonly _unreadyReasons?: () => Promise<readonly string[]>;
   /** For the recipes: a leader task begins or ends, which a busy event loop must not abort. */
   readonly _countLeaderTask?: (partitionId: PartitionId, change: 1 | -1) => Promise<void>;
+  /** For the recipes: whether this node's replica answers its local queries of the partition. */
+  readonly _readsHere?: (partitionId: PartitionId) => Promise<boolean>;
   /** For the workers of workflows, which must not wait for a worker thread as `status` does. */
   readonly _memoryStatus?: () => Promise<MemoryStatus>;
   /** For the HTTP port: the pending upgrade will cancel these timers. Returns its target build. */
