@@ -15,12 +15,14 @@ import {
   silenceOf,
   storeFailed,
 } from '../../src/backup/objects.ts';
-import { directoryStore } from '../../src/backup/stores/directory.ts';
+import { directoryStore, listingLimits } from '../../src/backup/stores/directory.ts';
 import { sharedLookup } from '../../src/backup/stores/s3-lookups.ts';
 import { messageOf } from '../../src/base/thrown.ts';
 import { stampOf } from '../../src/net/tls/contents.ts';
 import { inBackupThread, inCredentialsThread } from '../../src/ports/thread-pool.ts';
+import { systemClock } from '../../src/time/system-clock.ts';
 import { opened } from '../support/backups.ts';
+import { lowerLimits } from '../support/lower-limits.ts';
 import { memoryStore } from '../support/memory-store.ts';
 import { lacks } from '../support/needs.ts';
 import { newScript, objectsOf } from '../support/scripted-backup.ts';
@@ -67,8 +69,9 @@ async function collect(names: AsyncIterable<string>): Promise<string[]> {
   return all;
 }
 
-/** Begins to list a directory with a folder for each of these letters. */
+/** Begins to list a directory with a folder for each of these letters, one in each turn. */
 function listingOf(t: TestContext, folders: string) {
+  lowerLimits(t, listingLimits, { turnMs: 0 });
   const root = temporaryDirectory(t);
   for (const folder of folders) {
     mkdirSync(join(root, folder));
@@ -83,7 +86,34 @@ function listingOf(t: TestContext, folders: string) {
   return { objects, listing, occupy, clock: script.clock };
 }
 
-test('a listing lets other calls pass after each folder, and has time while it advances', async (t) => {
+test('a listing lets other calls pass four times a second, and not after each folder', async (t) => {
+  let nowMs = 0;
+  t.mock.method(systemClock, 'monotonicMs', () => nowMs);
+  const root = temporaryDirectory(t);
+  for (let at = 0; at < 34; at++) mkdirSync(join(root, `${at}`));
+  const _onProgress = (): void => {
+    nowMs += 25;
+  };
+  const call = { after: undefined, limit: 9, signal: new AbortController().signal, _onProgress };
+  const listing = directoryStore(root).list('', call);
+  const passedMs: number[] = [];
+  while (passedMs.length < 4) await inBackupThread(async () => passedMs.push(nowMs));
+  assert.deepEqual(passedMs, [250, 500, 750, 875]);
+  assert.deepEqual(await listing, { names: [], hasMore: false });
+});
+
+test('a listing that is abandoned in its turn reads no further folder', async (t) => {
+  const root = temporaryDirectory(t);
+  mkdirSync(join(root, 'a'));
+  const abandon = new AbortController();
+  const _onProgress = t.mock.fn(() => abandon.abort());
+  const call = { after: undefined, limit: 9, signal: abandon.signal, _onProgress };
+  await assert.rejects(directoryStore(root).list('', call), { name: 'AbortError' });
+  await inBackupThread(async () => {});
+  assert.equal(_onProgress.mock.callCount(), 1);
+});
+
+test('a listing that waits between its turns has time while it advances', async (t) => {
   const { objects, listing, occupy, clock } = listingOf(t, 'abcde');
   for (const _ of 'abcde') {
     await occupy(objects.timeoutMs / 4 + 1);
