@@ -6,7 +6,7 @@
 //     [--taught] [--all-nodes] [--round-trip MS] [--cases PART] [--wal default|rocksdb|segment|sqlite|memory]
 //     [--transport socket|grpc|rest] [--leaders spread|one] [--compare COMMIT|PACKAGE.tgz]
 //     [--peer all|etcd,hashicorp,hashicorp-bolt,c-raft,c-raft-batched,floor] [--worker] [--snapshots]
-//     [--busy THREADS] [--runs 1] [--warm-up-calls 3000] [--warm-up-max 90] [--seconds 1] [--repeat 3]
+//     [--busy THREADS] [--runs 1] [--warm-up-calls 30000] [--warm-up-max 90] [--seconds 1] [--repeat 3]
 //     [--histogram] [--profile DIR] [--json]
 
 import { basename, join } from 'node:path';

@@ -6,7 +6,7 @@
 //
 //   npm run bench -- http [--table] [--clients etcd,kommander,service,plain,floor] [--calls put,get]
 //     [--in-flight 1,8,64,512] [--bytes 16] [--partitions N] [--compare COMMIT|PACKAGE.tgz]
-//     [--runs 1] [--warm-up-calls 3000] [--warm-up 500] [--milliseconds 1000] [--repeat 3]
+//     [--runs 1] [--warm-up-calls 30000] [--warm-up 500] [--milliseconds 1000] [--repeat 3]
 //     [--profile DIRECTORY]
 
 import { spawnSync } from 'node:child_process';

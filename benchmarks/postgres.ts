@@ -1,9 +1,10 @@
 // A service beside PostgreSQL with a synchronous standby. It needs PostgreSQL's programs on PATH,
 // and downloads its driver. benchmarks/README.md explains the options and the method.
 //
-//   npm run bench -- postgres [--table] [--sides postgres,memory,follower,sqlite,client,floor]
+//   npm run bench -- postgres [--table]
+//     [--sides postgres,memory,follower,sqlite,partitions,client,floor]
 //     [--loads write,read,lease,idempotent] [--in-flight 1,8,64,512] [--runs 1]
-//     [--warm-up-calls 3000] [--warm-up 500] [--milliseconds 500] [--repeat 6]
+//     [--warm-up-calls 30000] [--warm-up 500] [--milliseconds 500] [--repeat 6]
 //     [--compare COMMIT|PACKAGE.tgz] [--profile DIR]
 
 import { runContest } from './support/sides.ts';
@@ -23,6 +24,10 @@ await runContest({
     },
     follower: { title: 'from a follower', description: 'the same with the callers in a follower.' },
     sqlite: { title: 'in SQLite', description: 'the state in SQLite, the callers in the leader.' },
+    partitions: {
+      title: '64 partitions',
+      description: 'the state in SQLite on 64 partitions, the callers in one of the nodes.',
+    },
     client: {
       title: 'client',
       description: 'the service in memory, called by kommander/client from a fourth process.',
@@ -49,6 +54,7 @@ await runContest({
   },
   isInTable({ side, load, inFlight }) {
     if (load === 'idempotent') return side === 'memory' && inFlight === 512;
+    if (side === 'partitions') return load === 'write' && inFlight === 64;
     if (side === 'follower') return load === 'write' && inFlight === 1;
     return load !== 'lease' || (side !== 'client' && inFlight === 1);
   },

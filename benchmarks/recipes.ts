@@ -3,19 +3,17 @@
 // benchmarks/README.md explains the options and the method.
 //
 //   npm run bench -- recipes [--table] [--sides bullmq,etcd,library,client] [--loads queue,lock]
-//     [--in-flight 1,8,64,512] [--runs 1] [--warm-up-calls 3000] [--warm-up 500]
+//     [--in-flight 1,8,64,512] [--runs 1] [--warm-up-calls 30000] [--warm-up 500]
 //     [--milliseconds 700] [--repeat 3]
 
 import { spawnSync } from 'node:child_process';
-import { mkdirSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import process from 'node:process';
 import { parseArgs } from 'node:util';
 import { choicesOf } from './support/arguments.ts';
-import { etcdLeader, startEtcd, startRedis, startServers } from './support/http-clusters.ts';
 import { describeMachine } from './support/machine-load.ts';
 import { installedPeers } from './support/peer-packages.ts';
-import { byRole, openNodes, sideOf, starterOf } from './support/process-sides.ts';
+import { openRecipeSide } from './support/recipe-sides.ts';
 import { median } from './support/statistics.ts';
 import { withStoreRoot } from './support/store-root.ts';
 import { inFlightsOf, type Side, scheduleOf, scheduleOptions } from './support/turns.ts';
@@ -85,25 +83,8 @@ lock: each caller acquires and releases a lock of its own, which is two writes o
   }
 });
 
-async function openSide(stack: AsyncDisposableStack, side: SideName, data: string): Promise<Side> {
-  const start = starterOf(stack, 'recipes');
-  const library = join(import.meta.dirname, '../dist');
-  mkdirSync(data);
-  if (side === 'library') {
-    const { nodes } = await openNodes(start, { side, library, data });
-    return sideOf(side, (await byRole(nodes)).toReversed());
-  }
-  const starts = {
-    bullmq: () => startRedis(data),
-    etcd: () => startEtcd(data),
-    client: () => startServers(data, { library, flags: [], nodeFlags: [] }),
-  };
-  const servers = stack.use(await starts[side]());
-  const driver = start(side);
-  await driver.ask('open', {
-    side,
-    library: side === 'bullmq' ? installedPeers(peerPackages) : library,
-    urls: side === 'etcd' ? [await etcdLeader(servers)] : servers.urls,
-  });
-  return sideOf(side, [driver], servers);
+function openSide(stack: AsyncDisposableStack, side: SideName, data: string): Promise<Side> {
+  const dist = join(import.meta.dirname, '../dist');
+  const library = side === 'bullmq' ? installedPeers(peerPackages) : dist;
+  return openRecipeSide(stack, side, { side, library, data });
 }

@@ -3,7 +3,7 @@
 // driver. benchmarks/README.md explains the options and the method.
 //
 //   npm run bench -- tpcc [--table] [--sides kommander,postgres,procedures,sqlite]
-//     [--warehouses 4] [--in-flight 64,8,1] [--runs 1] [--warm-up-calls 3000] [--warm-up 500]
+//     [--warehouses 4] [--in-flight 64,8,1] [--runs 1] [--warm-up-calls 30000] [--warm-up 500]
 //     [--milliseconds 1000] [--repeat 4] [--compare COMMIT|PACKAGE.tgz] [--profile DIR]
 
 import { execFileSync } from 'node:child_process';

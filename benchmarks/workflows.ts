@@ -2,7 +2,7 @@
 // PATH, and downloads DBOS. benchmarks/README.md explains the options and the method.
 //
 //   npm run bench -- workflows [--table] [--sides dbos,library,client] [--in-flight 1,8,64,512]
-//     [--runs 1] [--warm-up-calls 3000] [--warm-up 500] [--milliseconds 500] [--repeat 6]
+//     [--runs 1] [--warm-up-calls 30000] [--warm-up 500] [--milliseconds 500] [--repeat 6]
 //     [--compare COMMIT|PACKAGE.tgz] [--profile DIR]
 
 import { runContest } from './support/sides.ts';

@@ -59,9 +59,10 @@ answerAsSide(async (opening) => {
   const kommander = await importFrom<typeof Kommander>(library, 'index.js');
   const http = side === 'client' ? { http: { listen: '127.0.0.1:0', tokens: [token] } } : {};
   const options = { ...settings, ...http, logger() {} };
-  if (side === 'sqlite') {
+  if (side === 'sqlite' || side === 'partitions') {
     const bank = inSqlite(kommander, await importFrom(library, 'sqlite/index.js'));
-    const node = await kommander.openNode({ ...options, machines: { bank } });
+    const partitions = side === 'partitions' ? 64 : 1;
+    const node = await kommander.openNode({ ...options, partitions, machines: { bank } });
     return { node, machine: 'bank', ...loadsOf(node.service(bank)) };
   }
   // 0.3.0 does not know this option.

@@ -1,4 +1,5 @@
-// One process of the benchmark `recipes`: a node with the recipes, or the client of a server.
+// One process of the benchmarks `recipes` and `idle-workers`: a node with the recipes, or the client
+// of a server.
 
 import { createRequire } from 'node:module';
 import { join } from 'node:path';
@@ -30,12 +31,13 @@ answerAsSide(async (opening) => {
   if (side === 'etcd') return await etcdLocks(urls);
   if (settings === undefined) {
     const { createClient } = await importFrom<typeof Client>(library, 'client/with-recipes.js');
-    return loadsOf(createClient({ urls }));
+    return loadsOf(createClient({ urls }), opening);
   }
   const { openNode } = await importFrom<typeof Kommander>(library, 'index.js');
   const recipes = await importFrom<typeof Recipes>(library, 'recipes/index.js');
-  const node = await openNode({ ...settings, stateMachine: recipes.recipeMachine, logger() {} });
-  return { node, ...loadsOf(recipes.openRecipes(node)) };
+  const options = { ...settings, stateMachine: recipes.recipeMachine, worker: side === 'thread' };
+  const node = await openNode({ ...options, logger() {} });
+  return { node, ...loadsOf(recipes.openRecipes(node), opening) };
 });
 
 /** A round of `work` finishes the jobs that were pushed since the last one. */
@@ -53,7 +55,7 @@ function loadsOfQueue({ push, work }: Queue): Opened {
   };
 }
 
-function loadsOf(recipes: Recipes.SharedRecipes): Opened {
+function loadsOf(recipes: Recipes.SharedRecipes, { idleWorkerCount = 0 }: Opening): Opened {
   const queue = recipes.queue('jobs');
   const loads = loadsOfQueue({
     push: (value) => queue.push(value),
@@ -73,7 +75,24 @@ function loadsOf(recipes: Recipes.SharedRecipes): Opened {
     },
   });
   const lock = (caller: number): Promise<void> => recipes.lock(`lock/${caller}`).run(() => {});
-  return { ...loads, calls: { ...loads.calls, lock } };
+  return {
+    ...loads,
+    calls: { ...loads.calls, lock, job: jobCallOf(recipes) },
+    async prepare() {
+      for (let at = 0; at < idleWorkerCount; at++) recipes.queue(`idle/${at}`).work(() => {});
+    },
+  };
+}
+
+/** The call adds a job to its caller's queue, and ends when the worker of that queue has it. */
+function jobCallOf(recipes: Recipes.SharedRecipes): (caller: number) => Promise<unknown> {
+  const onJobs = new Map<number, () => void>();
+  return (caller) => {
+    const queue = recipes.queue(`jobs/${caller}`);
+    if (!onJobs.has(caller)) queue.work(() => onJobs.get(caller)?.());
+    const taken = new Promise<void>((resolve) => onJobs.set(caller, resolve));
+    return Promise.all([queue.push({ to: 'ada@example.org' }), taken]);
+  };
 }
 
 function bullMqQueue({ library, urls = [] }: Opening): Queue {

@@ -55,6 +55,8 @@ export interface Opening {
   readonly valueBytes?: number;
   /** The size of the tables of TPC-C. */
   readonly warehouseCount?: number;
+  /** Workers beside the callers, each of a queue of its own that gets no job. */
+  readonly idleWorkerCount?: number;
 }
 
 export interface Opened {

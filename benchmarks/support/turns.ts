@@ -61,7 +61,8 @@ export interface Result {
 
 /** The calls of a case that are shown apart, because V8 has hardly compiled their path. */
 export const firstCallCount = 1_000;
-export const usualWarmUpCalls = 3_000;
+/** V8 is still compiling after 10,000 single calls. */
+export const usualWarmUpCalls = 30_000;
 /** V8 shrinks the heap of a process that waits for long, so the sides warm up in turns too. */
 const warmUpSliceMs = 1_000;
 /** A side is at rest when it has used less than a fifth of a core for `restMs`. */
