@@ -29,7 +29,9 @@ export function replaceCells(object: object, replace: Replace): boolean {
 
 function replaceProperties(object: object, replace: Replace): boolean {
   let isDone = true;
-  for (const name of Object.keys(object)) {
+  // V8 reads the values of such a loop by their position, and needs no list of the names.
+  for (const name in object) {
+    if (!Object.hasOwn(object, name)) continue;
     replace(name);
     const value = (object as Fields)[name];
     const property = isObject(value) ? Object.getOwnPropertyDescriptor(object, name) : undefined;
