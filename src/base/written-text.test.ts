@@ -1,9 +1,10 @@
 // Text as editors and shells save it.
 
 import assert from 'node:assert/strict';
+import { Readable } from 'node:stream';
 import { test } from 'node:test';
 import { MalformedBytesError, utf8Bytes } from './bytes.ts';
-import { decodePemFile, decodeTextFile } from './written-text.ts';
+import { decodePemFile, decodeTextFile, decodeTextStream } from './written-text.ts';
 
 const marked = '\uFEFF{"näme": "🦊"}\r\n';
 
@@ -38,4 +39,45 @@ test('a PEM file is read however its lines end and are indented, and whatever it
   ];
   for (const bytes of forms) assert.equal(decodePemFile(bytes), pem);
   assert.equal(decodePemFile(Buffer.from(`Zürich\n${pem}`, 'latin1')), `Z\uFFFDrich\n${pem}`);
+});
+
+/** The pieces of text, and then the error if there is one. */
+async function streamed(bytes: Uint8Array, pieceBytes: number): Promise<[string[], unknown]> {
+  const pieces = Array.from({ length: Math.ceil(bytes.length / pieceBytes) }, (_, at) =>
+    bytes.subarray(at * pieceBytes, (at + 1) * pieceBytes),
+  );
+  const texts: string[] = [];
+  try {
+    for await (const text of decodeTextStream(Readable.from(pieces))) texts.push(text);
+  } catch (error) {
+    return [texts, error];
+  }
+  return [texts, undefined];
+}
+
+test('a stream gives exactly the text before an invalid byte, wherever its pieces end', async () => {
+  // A replacement character in the file is text like any other.
+  const valid = `${marked}\uFFFD\n`;
+  const utf16 = (): Buffer => Buffer.from(`${valid}\uDC00 and more`, 'utf16le');
+  const files = [
+    Buffer.concat([Buffer.from(valid), Buffer.from('ë and more', 'latin1')]),
+    Buffer.from(`${valid}🦊`).subarray(0, -1),
+    utf16(),
+    utf16().swap16(),
+  ];
+  for (const file of files)
+    for (let pieceBytes = 1; pieceBytes <= file.length; pieceBytes++) {
+      const [texts, error] = await streamed(file, pieceBytes);
+      assert.equal(texts.join(''), valid.slice(1));
+      assert.ok(error instanceof MalformedBytesError);
+    }
+});
+
+test('a stream gives the text of at most 64 KiB at once, and that of a single byte', async () => {
+  const [texts] = await streamed(Buffer.alloc(65_537, 'a'), 65_537);
+  assert.deepEqual(
+    texts.map(({ length }) => length),
+    [65_536, 1],
+  );
+  assert.deepEqual(await streamed(Buffer.from('a'), 1), [['a'], undefined]);
 });

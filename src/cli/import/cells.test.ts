@@ -4,6 +4,7 @@
 import assert from 'node:assert/strict';
 import { Readable } from 'node:stream';
 import { test } from 'node:test';
+import { gzipSync } from 'node:zlib';
 import * as fc from 'fast-check';
 import { isKommanderError } from '../../base/errors.ts';
 import type { ColumnShape, TableShape } from '../../http/operators/services/imports.ts';
@@ -265,7 +266,8 @@ for (const [file, reason] of [
   ['{"id":1}\n{"id":\n', /line 2: it is not JSON/],
   ['{"id":1}\n7\n', /line 2: it must be an object/],
   ['[\n  {"id":1}\n]', /one JSON array/],
-  [Buffer.from('id,name\n1,a\n2,Zoë\n', 'latin1'), /line 3: the file is not in UTF-8/],
+  [Buffer.from('id,name\n1,a\n2,Zoë\n', 'latin1'), /line 3: it is not UTF-8.*"CSV UTF-8"/],
+  [gzipSync('id,name\n1,a\n'), /line 1: the file is compressed: pass it through gunzip$/],
 ] as const) {
   test(`a file is refused with ${reason.source}`, async () => {
     await assert.rejects(rowsIn(file), { code: 'INVALID_LINE', message: reason });

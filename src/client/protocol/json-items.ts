@@ -5,10 +5,9 @@
 
 import { badLine, HeldText, type TextItem } from './text-lines.ts';
 
-const [lineFeed, carriageReturn, quote, backslash] = [10, 13, 34, 92];
 const blanks = ' \t\n\r';
-/** The bytes of a byte order mark, and the Ctrl-Z with which programs of Windows end a file. */
-const ignoredMarkers = '\u00ef\u00bb\u00bf\u001a';
+/** A byte order mark, and the Ctrl-Z with which programs of Windows end a file. */
+const ignoredMarkers = '\ufeff\u001a';
 
 /** The array whose items are being cut. */
 interface List {
@@ -24,7 +23,7 @@ export function beginsDocument(head: string): boolean {
 export class JsonCutter {
   /** The number of the line that is being read. */
   line = 1;
-  /** Where the item or document began whose bytes are held. */
+  /** Where the item or document began whose text is held. */
   #firstLine = 1;
   #itemCount = 0;
   #depth = 0;
@@ -33,40 +32,39 @@ export class JsonCutter {
   #head: string | undefined;
   #isInString = false;
   #isEscaped = false;
-  #lastByte = 0;
+  #lastChar = '';
   readonly #buffered = new HeldText();
 
   /** @throws INVALID_LINE */
-  *itemsOf(piece: Uint8Array): Generator<TextItem, void> {
+  *itemsOf(piece: string): Generator<TextItem, void> {
     let start = 0;
     for (let at = 0; at < piece.length; at++) {
-      const byte = piece[at] ?? 0;
-      if (byte === carriageReturn || (byte === lineFeed && this.#lastByte !== carriageReturn)) {
+      const char = piece.charAt(at);
+      if (char === '\r' || (char === '\n' && this.#lastChar !== '\r')) {
         if (this.#isInString) throw badLine(this, 'a string lacks its closing quote');
         this.line += 1;
       }
-      this.#lastByte = byte;
+      this.#lastChar = char;
       if (this.#isInString) {
-        this.#isInString = this.#isEscaped || byte !== quote;
-        this.#isEscaped = !this.#isEscaped && byte === backslash;
+        this.#isInString = this.#isEscaped || char !== '"';
+        this.#isEscaped = !this.#isEscaped && char === '\\';
         continue;
       }
-      const char = String.fromCharCode(byte);
       if (!this.#isBuffering()) {
         start = at;
         this.#passBetween(char);
-      } else if (byte === quote) this.#isInString = true;
+      } else if (char === '"') this.#isInString = true;
       else if (char === '{' || char === '[') {
         this.#depth += 1;
         if (char === '{' || this.#depth > 2 || this.#list || this.#head) continue;
-        this.#openArray(piece.subarray(start, at));
+        this.#openArray(piece.slice(start, at));
         start = at;
       } else if (char === '}' || char === ']') {
         this.#depth -= 1;
-        if (!this.#isBuffering()) yield this.#itemEndingWith(piece.subarray(start, at + 1));
+        if (!this.#isBuffering()) yield this.#itemEndingWith(piece.slice(start, at + 1));
       }
     }
-    if (this.#isBuffering()) this.#buffered.append(piece.subarray(start), this.#firstLine);
+    if (this.#isBuffering()) this.#buffered.append(piece.slice(start), this.#firstLine);
   }
 
   /** @throws INVALID_LINE */
@@ -103,8 +101,8 @@ export class JsonCutter {
     }
   }
 
-  /** An array begins in the outermost object, after these bytes. */
-  #openArray(before: Uint8Array): void {
+  /** An array begins in the outermost object, after this text. */
+  #openArray(before: string): void {
     const head = this.#buffered.take(before, this.#firstLine);
     if (!/"kvs"\s*:$/.test(head))
       throw badLine(this, 'the keys must be in the outermost array, or in "kvs" as etcd has them');
@@ -112,7 +110,7 @@ export class JsonCutter {
     this.#list = { depth: 2, last: '[' };
   }
 
-  #itemEndingWith(end: Uint8Array): TextItem {
+  #itemEndingWith(end: string): TextItem {
     const [line, head, list] = [this.#firstLine, this.#head, this.#list];
     const text = this.#buffered.take(end, line);
     if (list === undefined) {

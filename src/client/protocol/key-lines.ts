@@ -3,7 +3,7 @@
 // A file may have passed through an editor or a shell of any system. The contract is
 // docs/server/ranges.md.
 
-import { joined, MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
+import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { isObject } from '../../base/plain-object.ts';
 import { escapeControlCharacters, shownJson } from '../../base/shown-json.ts';
@@ -17,7 +17,7 @@ import {
   type InputPosition,
   LineCutter,
   type TextItem,
-  utf8Pieces,
+  textPieces,
 } from './text-lines.ts';
 
 /** The lines of an import that are written at the same time, and about their characters. */
@@ -36,7 +36,7 @@ const knownNames = new Set([...fieldNames, 'partition', 'index', 'term', 'bytes'
  */
 const expiresAtMin = 1e11;
 /** A file that begins with more blanks than this is taken to be one of lines. */
-const headBytesMax = 1_024;
+const headLengthMax = 1_024;
 
 /** The line of a key; none for a key of a lease, which has no meaning without its owner. */
 export function exportLine(listed: { readonly key: string } & ValueFields & Expiry): string {
@@ -85,23 +85,30 @@ export async function* keyLines(source: ImportSource): AsyncGenerator<readonly K
 /** The lines or the items of each piece, lazily. The beginning of the file tells which it has. */
 async function* itemsOf(source: ImportSource): AsyncGenerator<Iterable<TextItem>, void> {
   let cutter: LineCutter | JsonCutter | undefined;
-  let head: Uint8Array = new Uint8Array(0);
+  let head = '';
+  let malformed: MalformedBytesError | undefined;
   const chosen = (): LineCutter | JsonCutter =>
-    beginsDocument(new TextDecoder().decode(head)) ? new JsonCutter() : new LineCutter();
-  for await (const piece of utf8Pieces(source, () => cutter?.line ?? 1)) {
-    if (cutter !== undefined) {
-      yield cutter.itemsOf(piece);
-      continue;
+    beginsDocument(head) ? new JsonCutter() : new LineCutter();
+  try {
+    for await (const piece of textPieces(source)) {
+      if (cutter !== undefined) {
+        yield cutter.itemsOf(piece);
+        continue;
+      }
+      head += piece;
+      if (head.length < headLengthMax && !/\S.{15}/s.test(head)) continue;
+      cutter = chosen();
+      yield cutter.itemsOf(head);
     }
-    head = joined([head, piece]);
-    if (head.length < headBytesMax && !/\S.{15}/s.test(new TextDecoder().decode(head))) continue;
-    cutter = chosen();
-    yield cutter.itemsOf(head);
+  } catch (error) {
+    if (!(error instanceof MalformedBytesError)) throw error;
+    malformed = error;
   }
   if (cutter === undefined) {
     cutter = chosen();
     yield cutter.itemsOf(head);
   }
+  if (malformed !== undefined) throw badLine({ line: cutter.line }, malformed.message);
   yield cutter.end();
 }
 

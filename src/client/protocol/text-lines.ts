@@ -1,20 +1,13 @@
-// Cuts a stream into numbered lines of text. It takes UTF-8, and UTF-16 with a byte order mark, as
-// PowerShell writes it, with the line ends of any system. Bytes that are not valid are never
-// replaced: they would become another key or value.
+// Cuts the source of an import into numbered lines of text, with the line ends of any system. Bytes
+// that are not valid are never replaced: they would become another key or value.
 
-import { joined, utf8Bytes } from '../../base/bytes.ts';
+import { utf8Bytes } from '../../base/bytes.ts';
 import { invalidArgument, KommanderError } from '../../base/errors.ts';
-import { encodingOf } from '../../base/written-text.ts';
+import { decodeTextStream, otherEncodingText } from '../../base/written-text.ts';
 import type { ImportSource } from '../api.ts';
 
 /** Enough for the largest value in which every byte is escaped. */
 export const lineBytesMax = 8_388_608;
-/** A larger piece of the source is cut, so that few lines are held at once. */
-const pieceBytesMax = 65_536;
-
-const [lineFeed, carriageReturn] = [10, 13];
-const strictDecoder = new TextDecoder('utf-8', { fatal: true });
-type Decoder = typeof strictDecoder;
 
 /** Both count from 1. */
 export interface InputPosition {
@@ -45,100 +38,59 @@ export function badLine(position: InputPosition, problem: string): KommanderErro
 export class LineCutter {
   /** The number of the unfinished line. */
   line = 1;
-  #lastByte = 0;
+  #endsWithReturn = false;
   readonly #buffered = new HeldText();
 
   /** @throws INVALID_LINE */
-  *itemsOf(piece: Uint8Array): Generator<TextItem, void> {
-    let start = 0;
-    for (let at = 0; at < piece.length; at++) {
-      const byte = piece[at];
-      if (byte !== lineFeed && byte !== carriageReturn) continue;
-      const isSecondHalf =
-        byte === lineFeed && (piece[at - 1] ?? this.#lastByte) === carriageReturn;
-      if (!isSecondHalf) {
-        const text = this.#buffered.take(piece.subarray(start, at), this.line);
-        if (text !== '') yield { line: this.line, text };
-        this.line += 1;
-      }
-      start = at + 1;
+  *itemsOf(piece: string): Generator<TextItem, void> {
+    const parts = piece.split(/\r\n?|\n/);
+    const rest = parts.pop() ?? '';
+    // The two halves of CR LF may be in two pieces.
+    if (this.#endsWithReturn && piece.startsWith('\n')) parts.shift();
+    if (piece !== '') this.#endsWithReturn = piece.endsWith('\r');
+    for (const part of parts) {
+      const text = this.#buffered.take(part, this.line);
+      if (text !== '') yield { line: this.line, text };
+      this.line += 1;
     }
-    this.#lastByte = piece.at(-1) ?? this.#lastByte;
-    if (start < piece.length) this.#buffered.append(piece.subarray(start), this.line);
+    this.#buffered.append(rest, this.line);
   }
 
   /** @throws INVALID_LINE */
   end(): Iterable<TextItem> {
-    return this.itemsOf(Uint8Array.of(lineFeed));
+    return this.itemsOf('\n');
   }
 }
 
-/**
- * The bytes of a line or an item that goes on in the next piece. Both methods throw INVALID_LINE.
- */
+/** The text of a line or an item that goes on in the next piece. Both methods throw INVALID_LINE. */
 export class HeldText {
-  #chunks: Uint8Array[] = [];
-  #restBytes = 0;
+  #text = '';
 
-  append(part: Uint8Array, line: number): void {
-    // The source may overwrite its piece.
-    this.#chunks.push(new Uint8Array(part));
-    this.#restBytes += part.length;
-    if (this.#restBytes > lineBytesMax)
+  append(part: string, line: number): void {
+    this.#text += part;
+    // No character has less than a byte.
+    if (this.#text.length > lineBytesMax)
       throw badLine({ line }, `it has more than ${lineBytesMax} bytes; is it the right file?`);
   }
 
-  /** The text of what is held and of `end`, trimmed. */
-  take(end: Uint8Array, line: number): string {
-    let bytes = end;
-    if (this.#restBytes > 0) {
-      this.append(end, line);
-      bytes = joined(this.#chunks);
-      [this.#chunks, this.#restBytes] = [[], 0];
-    }
-    if (bytes[0] === 0x1f && bytes[1] === 0x8b)
-      throw badLine({ line }, 'the file is compressed: pass it through gunzip');
-    try {
-      const text = strictDecoder.decode(bytes).trim();
-      // Some programs of Windows end a file with Ctrl-Z.
-      if (!text.includes('\0')) return text === '\u001a' ? '' : text;
-    } catch (error) {
-      if (!(error instanceof TypeError)) throw error;
-    }
-    throw badEncoding(line);
+  /** What is held and `end`, trimmed. */
+  take(end: string, line: number): string {
+    this.append(end, line);
+    const text = this.#text.trim();
+    this.#text = '';
+    // UTF-16 without a byte order mark passes as UTF-8 with NUL characters.
+    if (text.includes('\0')) throw badLine({ line }, otherEncodingText);
+    // Some programs of Windows end a file with Ctrl-Z.
+    return text === '\u001a' ? '' : text;
   }
 }
 
-/** The source as UTF-8, in pieces of a bounded size. @throws INVALID_LINE, INVALID_ARGUMENT */
-export async function* utf8Pieces(
-  source: ImportSource,
-  line: () => number,
-): AsyncGenerator<Uint8Array> {
-  /** Until there are two bytes to tell the encoding. */
-  let head: Uint8Array | undefined = new Uint8Array(0);
-  let utf16: Decoder | undefined;
-  const recoded = (decoder: Decoder, bytes?: Uint8Array): Uint8Array => {
-    try {
-      return utf8Bytes(decoder.decode(bytes, { stream: bytes !== undefined }));
-    } catch (error) {
-      throw error instanceof TypeError ? badEncoding(line()) : error;
-    }
-  };
-  for await (const given of piecesOf(source)) {
-    let piece = bytesOf(given);
-    if (head !== undefined) {
-      piece = head.length === 0 ? piece : joined([head, piece]);
-      head = piece.length < 2 ? new Uint8Array(piece) : undefined;
-      if (head !== undefined) continue;
-      const encoding = encodingOf(piece);
-      if (encoding !== 'utf-8') utf16 = new TextDecoder(encoding, { fatal: true });
-    }
-    for (let at = 0; at < piece.length; at += pieceBytesMax) {
-      const part = piece.subarray(at, at + pieceBytesMax);
-      yield utf16 ? recoded(utf16, part) : part;
-    }
+/** The source as text, in pieces of a bounded size. @throws MalformedBytesError, INVALID_ARGUMENT */
+export function textPieces(source: ImportSource): AsyncGenerator<string, void> {
+  async function* bytes(): AsyncGenerator<Uint8Array, void> {
+    for await (const piece of piecesOf(source)) yield bytesOf(piece);
   }
-  yield head ?? (utf16 ? recoded(utf16) : new Uint8Array(0));
+  return decodeTextStream(bytes());
 }
 
 function piecesOf(source: ImportSource): Iterable<unknown> | AsyncIterable<unknown> {
@@ -153,8 +105,4 @@ function bytesOf(piece: unknown): Uint8Array {
   if (typeof piece === 'string' && piece.isWellFormed()) return utf8Bytes(piece);
   const expected = 'a Uint8Array or a string without lone surrogates, or yield such pieces';
   throw invalidArgument('source', `the source must be ${expected}`);
-}
-
-function badEncoding(line: number): KommanderError {
-  return badLine({ line }, 'it is not UTF-8, nor UTF-16 with a byte order mark: save it as UTF-8');
 }
