@@ -3,9 +3,11 @@
 
 import type { Command } from 'commander';
 import { isKommanderError, type KommanderError, UntypedKommanderError } from '../../base/errors.ts';
+import { shownJson } from '../../base/shown-json.ts';
 import { usageError } from '../../base/usage-error.ts';
 import type { ImportsJson } from '../../http/operators/services/imports.ts';
 import { writeBatches } from '../import/batches.ts';
+import { skippedNamesMax } from '../import/cells.ts';
 import type { FileOptions } from '../import/fields.ts';
 import { openSource, type RowSource } from '../import/source.ts';
 import { surveyOf } from '../import/survey.ts';
@@ -105,8 +107,11 @@ async function importRest(
   });
 }
 
-function noteRemarks(command: Command, { ambiguityCounts }: RowSource): void {
-  const { emptyCount, unguardedCount, joinedCount } = ambiguityCounts;
+function noteRemarks(command: Command, { remarks }: RowSource): void {
+  const { emptyCount, unguardedCount, joinedCount, skippedNames } = remarks;
+  const names = skippedNames.map((name, at) => (at < skippedNamesMax ? shownJson(name, 64) : '…'));
+  if (names.length > 0)
+    note(command, `leaving out the columns that the table lacks: ${names.join(', ')}`);
   if (emptyCount > 0) note(command, `leaving out ${rowsText(emptyCount)} with only empty fields`);
   if (joinedCount > 0)
     note(command, `in ${rowsText(joinedCount)}, quotes join lines that could be rows themselves`);

@@ -26,6 +26,9 @@ interface SqlFlags {
   readonly null?: string;
   readonly table?: string;
   readonly skipExisting?: boolean;
+  readonly skipUnknownColumns?: boolean;
+  readonly bigIntegers?: boolean;
+  readonly numericDates?: boolean;
   readonly idempotencyKey?: string;
   readonly timeout: string;
 }
@@ -86,6 +89,9 @@ export function addSqlCommand(program: Command): void {
     .option('--table <NAME>', 'the table to import or export')
     .option('--null <TEXT>', 'what stands for NULL in the file to import')
     .option('--skip-existing', 'import only the rows whose primary key the table lacks')
+    .option('--skip-unknown-columns', 'import only the columns that the table has')
+    .option('--big-integers', 'import integers beyond 2^53, which must be read as bigints')
+    .option('--numeric-dates', 'import numbers below 100,000 into columns of dates')
     .option('--idempotency-key <TEXT>', 'a new key imports a file that was imported before')
     .option('--timeout <SECONDS>', 'stop the statement after this time, at most 600', '30')
     .action(async (service: string, sql: string | undefined, flags: SqlFlags, command: Command) => {
@@ -121,11 +127,17 @@ export function addSqlCommand(program: Command): void {
 function importIn(service: string, sql: string | undefined, flags: SqlFlags): Import | undefined {
   const { import: path, table, format, skipExisting, idempotencyKey } = flags;
   if (path === undefined) {
-    if ((skipExisting ?? idempotencyKey ?? flags.null) !== undefined || format === 'text') {
-      const message =
-        '--skip-existing, --idempotency-key, --null and --format text need --import FILE';
-      throw usageError(message, { option: 'import' });
-    }
+    const [flag] =
+      Object.entries({
+        '--skip-existing': skipExisting,
+        '--skip-unknown-columns': flags.skipUnknownColumns,
+        '--big-integers': flags.bigIntegers,
+        '--numeric-dates': flags.numericDates,
+        '--idempotency-key': idempotencyKey,
+        '--null': flags.null,
+        '--format text': format === 'text' ? format : undefined,
+      }).find(([, value]) => value !== undefined) ?? [];
+    if (flag !== undefined) throw usageError(`${flag} needs --import FILE`, { option: 'import' });
     if (table === undefined || flags.export !== undefined) return undefined;
     throw usageError('with --table, you need --import FILE or --export FILE', { option: 'import' });
   }
@@ -133,8 +145,18 @@ function importIn(service: string, sql: string | undefined, flags: SqlFlags): Im
   if (table === undefined) throw usageError('--import needs --table NAME', { option: 'table' });
   if (format === 'table')
     throw usageError('--import reads the formats csv, jsonl and text', { option: 'format' });
-  const skipsExisting = skipExisting === true;
-  return { service, table, path, format, nullText: flags.null, idempotencyKey, skipsExisting };
+  return {
+    service,
+    table,
+    path,
+    format: format ?? (/\.(?:jsonl|ndjson)$/i.test(path) ? 'jsonl' : undefined),
+    nullText: flags.null,
+    idempotencyKey,
+    skipsExisting: skipExisting === true,
+    skipsUnknownColumns: flags.skipUnknownColumns,
+    hasBigIntegers: flags.bigIntegers,
+    hasNumericDates: flags.numericDates,
+  };
 }
 
 /** Undefined without `--export`. @throws INVALID_OPTION */

@@ -10,7 +10,7 @@ import { isKommanderError } from '../../base/errors.ts';
 import type { ColumnShape, TableShape } from '../../http/operators/services/imports.ts';
 import type { SqlCell } from '../../http/operators/services/sql.ts';
 import { rowsText } from '../text/rows.ts';
-import { rowMaker } from './cells.ts';
+import { noRemarks, rowMaker } from './cells.ts';
 import { type FileOptions, type FileRecord, recordLengthMax } from './fields.ts';
 import { recordsIn } from './records.ts';
 
@@ -52,7 +52,7 @@ async function rowsIn(
     recordsIn(Readable.from(pieces), options),
   ).toArray()) as FileRecord[];
   return records
-    .map(rowMaker(table, { emptyCount: 0, unguardedCount: 0, joinedCount: 0 }))
+    .map(rowMaker(table, noRemarks()))
     .filter((row) => row !== undefined)
     .map(({ columns, values }) =>
       Object.fromEntries(

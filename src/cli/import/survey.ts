@@ -74,10 +74,10 @@ export async function surveyOf(source: RowSource, options: SurveyOptions): Promi
   const hasMarks = options.tableDescription.ranges.some(({ marks }) => marks.length > 0);
   const formerSource = doneCount === 0 && hasMarks ? source.asFormerlyRead() : undefined;
   if (formerSource === undefined) return await surveying;
-  const counts = { ...source.ambiguityCounts };
+  const remarks = { ...source.remarks };
   const formerSurveying = surveyOnce(formerSource, options);
   if ((await doneCountOf(formerSurveying)) > 0) return await formerSurveying;
-  Object.assign(source.ambiguityCounts, counts);
+  Object.assign(source.remarks, remarks);
   return await surveying;
 }
 

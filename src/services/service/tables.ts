@@ -84,6 +84,8 @@ export interface ColumnShape {
   readonly defaultSql: string;
   /** Whether it has the affinity NUMERIC, which turns a string of digits into a number. */
   readonly isNumeric: boolean;
+  /** Whether its declared type is one of dates, such as DATE, DATETIME or TIMESTAMP. */
+  readonly isDate?: boolean;
 }
 
 /** One pair of columns of a foreign key from a table to itself. */

@@ -44,6 +44,7 @@ export function shapeOf(version: Version, wanted: string): TableShape {
         hasDefault: column.dflt_value !== null || isRowid,
         defaultSql: isRowid ? 'NULL' : String(column.dflt_value ?? 'NULL'),
         isNumeric: !/^$|INT|CHAR|CLOB|TEXT|BLOB|REAL|FLOA|DOUB/.test(type) && isStrict === 0,
+        isDate: kindOf(type) === 'any' && /\b(?:SMALL)?DATE(?:TIME\w*)?\b|\bTIMESTAMP/.test(type),
       };
     });
     const key = columns.find(({ name }) => quoted(name) === table.key)?.name ?? null;
