@@ -55,6 +55,7 @@ const company = defineMachine({
       CREATE INDEX mentors ON staff (mentor);
       CREATE TABLE typed (${declaredTypes.map((type, at) => `c${at} ${type}`).join()});
       CREATE TABLE notes (id INTEGER PRIMARY KEY NOT NULL, level INTEGER NOT NULL DEFAULT 9);
+      CREATE TABLE documents (body TEXT CHECK (json(body) <> ''), title TEXT);
       CREATE TABLE mails (address TEXT, name TEXT);
       CREATE TABLE items (id INTEGER PRIMARY KEY, note TEXT NOT NULL DEFAULT plain, tag TEXT,
         token BLOB NOT NULL UNIQUE DEFAULT (randomblob(8)), price NUMERIC, weight REAL)`,
@@ -377,6 +378,12 @@ test('with --format csv, the command says that quotes have joined lines that cou
   const { code, stderr } = await run([...words, '--format', 'csv']);
   assert.equal(code, 0);
   assert.match(stderr, /^in 1 row, quotes join lines that could be rows/);
+});
+
+test('a refused entry quotes its statement as earlier releases did, so that it replays alike', async (t) => {
+  const { stderr } = await run(await companyFile(t, 'documents', ['body,title', 'no JSON,a']));
+  const statement = 'INSERT INTO "documents" ("body","title") VALUES (:new0,:new1)';
+  assert.ok(stderr.includes(`malformed JSON: ${statement}`), stderr);
 });
 
 test('the options of an import say what is missing', async (t) => {
