@@ -7,7 +7,8 @@ import type { TableShape } from '../../http/operators/services/imports.ts';
 import type { SqlCell } from '../../http/operators/services/sql.ts';
 import { loadSqlite, sqliteCodeOf } from '../../wal/directory/node-sqlite.ts';
 import { sqlCellOf } from '../sql-values.ts';
-import { bytesInBatch, type SourceRow } from './source.ts';
+import { bytesInBatch } from './source.ts';
+import type { SourceRow } from './source-row.ts';
 
 /** Gives rows the columns that they lack. */
 export interface Defaults extends Disposable {

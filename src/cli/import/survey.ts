@@ -10,7 +10,8 @@ import { isKommanderError } from '../../base/errors.ts';
 import { usageError } from '../../base/usage-error.ts';
 import type { ImportMark, ImportsJson } from '../../http/operators/services/imports.ts';
 import { invalidLine } from './fields.ts';
-import { addDigest, type RowSource, type SourceRow } from './source.ts';
+import { addDigest, type RowSource } from './source.ts';
+import type { SourceRow } from './source-row.ts';
 
 /** A mark of an earlier run, and the number of the last row of the file that the mark covers. */
 export interface Covering {
@@ -109,7 +110,7 @@ async function surveyOnce(source: RowSource, options: SurveyOptions): Promise<Su
   let firstDigest = 0;
   let firstRefusedRow: SourceRow | undefined;
   const columns = new Set<string>();
-  for await (const row of source.rows(tableDescription)) {
+  const count = (row: SourceRow): void => {
     const missingColumn = skipBy.find((name) => !row.columns.includes(name));
     if (missingColumn !== undefined)
       throw invalidLine(
@@ -123,7 +124,8 @@ async function surveyOnce(source: RowSource, options: SurveyOptions): Promise<Su
     digest = addDigest(digest, row);
     for (const each of earlier) countRow(each, row);
     onRow(rowCount);
-  }
+  };
+  for await (const rows of source.rows(tableDescription)) rows.forEach(count);
   // With --skip-existing, finished imports are ignored: importing again then does no harm, and puts
   // back what was deleted since.
   const candidates = skipBy.length > 0 ? earlier.filter((each) => !isFinished(each)) : earlier;

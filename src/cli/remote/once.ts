@@ -37,6 +37,8 @@ const finalCodes: readonly ErrorCode[] = [
 interface OnceRequest {
   readonly body: object;
   readonly idempotencyKey?: string | undefined;
+  /** Begins the key that is made up if there is no `idempotencyKey`. */
+  readonly keyPrefix?: string;
   readonly timeoutMs: number;
   /**
    * Also retry while the partition is migrating to a version of the service that accepts the
@@ -51,7 +53,8 @@ export async function postOnce<Json>(
   path: string,
   request: OnceRequest,
 ): Promise<Wire<Json>> {
-  const { body, idempotencyKey = randomUUID(), timeoutMs, waitsForSwitch = false } = request;
+  const { body, keyPrefix = '', timeoutMs, waitsForSwitch = false } = request;
+  const { idempotencyKey = keyPrefix + randomUUID() } = request;
   const [startMs, wallStartMs] = [systemClock.monotonicMs(), systemClock.wallMs()];
   const spentMs = (): number => Math.floor(systemClock.monotonicMs() - startMs);
   // Only the wall clock sees a suspension of this host.

@@ -11,8 +11,7 @@ import { type Field, type FileRecord, isBlank } from '../fields.ts';
  */
 export function formerTextsOf({ fields, dialect }: FileRecord): readonly string[] | undefined {
   const asWritten = fields.map(
-    ({ kind, text, written }): Field =>
-      written === undefined ? { kind, text } : { kind: 'bare', text: written },
+    (field): Field => (field.written === undefined ? field : { kind: 'bare', text: field.written }),
   );
   if (!dialect.mayBeGuarded && fields.length > 0 && isBlank(asWritten)) return undefined;
   return asWritten.map(({ kind, text }) =>
