@@ -22,3 +22,8 @@ export function shownJson(value: unknown, charsMax: number): string {
     throw error;
   }
 }
+
+/** What `JSON.parse` says of one line of a file, without its own count of lines. */
+export function jsonProblemOf(error: SyntaxError): string {
+  return escapeControlCharacters(error.message.replace(/ \(line .*/, '')).toWellFormed();
+}

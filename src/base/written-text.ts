@@ -13,7 +13,9 @@ declare class TextDecoder {
 
 /** A larger piece of a stream is cut, so that its reader holds few lines at once. */
 const pieceBytesMax = 65_536;
-const compressedText = 'the file is compressed: pass it through gunzip';
+
+/** The bytes are those of gzip, so no other encoding would help. */
+export class CompressedFileError extends MalformedBytesError {}
 
 /** What is said of a file in another encoding. */
 export const otherEncodingText =
@@ -54,7 +56,8 @@ export async function* decodeTextStream(
       const { text, at } = textBeforeError(behind, piece);
       yield text;
       const isGzip = piece[at - 1] === 0x1f && piece[at] === 0x8b;
-      throw new MalformedBytesError(isGzip ? compressedText : otherEncodingText);
+      if (isGzip) throw new CompressedFileError('the file is compressed: pass it through gunzip');
+      throw new MalformedBytesError(otherEncodingText);
     }
   }
   if (ahead !== undefined && textOf(ahead) === undefined)

@@ -180,6 +180,7 @@ for (const format of ['csv', 'jsonl']) {
         path,
         '--table',
         to,
+        '--big-integers',
         '--idempotency-key',
         format,
       ]);

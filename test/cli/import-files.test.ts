@@ -63,10 +63,10 @@ test('columns that the table lacks are refused with an option, which skips and n
 });
 
 test('a file that names no column of the table is never imported as rows of NULLs', async (t) => {
-  for (const file of ['a,Ann\nb,Bob\n', '{"id":"a"}\n{"user":{"id":"b"}}\n'])
+  for (const file of ['a,Ann\nb,Bob\n', '{"":1}', '{"id":"a"}\n{"user":{"id":"b"}}\n'])
     for (const flags of [[], ['--skip-unknown-columns']]) {
       const { stderr } = await (await importer(t, file))(...flags);
-      assert.match(stderr, /has no column .* must name some of id, name.*Nothing was written/);
+      assert.match(stderr, /(must name some of id, name|without a name).*Nothing was written/);
       assert.doesNotMatch(stderr, /--skip-unknown-columns/);
     }
 });
@@ -142,6 +142,8 @@ test('a word in a column of numbers gets advice on empty cells, and only a time 
   for (const [file, advice] of [
     ['{"id":"b","score":"n/a"}', /write null\. Nothing/],
     ['id,score\nb,2024-03-04', /Write a time as the number that the column holds\. Nothing/],
+    ['id,score\nb,#DIV/0!', /leave the field empty/],
+    ['id,score\nb,１５', /such as 1234.5/],
     ['id,score\nb,$5', /without a unit or separators of thousands\. Nothing/],
   ] as const)
     assert.match((await (await importer(t, file))()).stderr, advice);
@@ -157,7 +159,7 @@ test('a file of JSON lines gets no advice about CSV', async (t) => {
   ] as const) {
     const { stderr } = await (await importer(t, file, name))();
     assert.match(stderr, reason);
-    assert.doesNotMatch(stderr, /CSV/);
+    assert.doesNotMatch(stderr, /CSV|line 2/);
   }
   const misnamed = await importer(t, 'id,name\nmisnamed,Ann\n', 'people.jsonl');
   assert.equal((await misnamed('--format', 'csv')).code, 0);

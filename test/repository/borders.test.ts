@@ -195,6 +195,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'sqlite/schema-compatibility',
     'sqlite/migrations/lost-triggers',
     'wal/directory/node-sqlite',
+    'wal/files/free-bytes',
   ],
   // `main.ts` stays where releases have had it.
   server: [...forPrograms, 'cli/command-line'],

@@ -19,7 +19,7 @@ export const weakTableExceptions: Readonly<Record<string, string>> = {
 /** Files that may look into the text of a message, mostly because others have written it. */
 export const messageTextExceptions: Readonly<Record<string, string>> = {
   'src/cli/terminal/failure.ts': 'rewords messages of Commander, and shows a cause only once',
-  'src/client/protocol/key-lines.ts': 'shortens a message of the JSON parser',
+  'src/base/shown-json.ts': 'shortens a message of the JSON parser',
   'src/dashboard/words.ts': 'shortens a summary for a heading, and decides nothing',
   'src/discovery/etcd.ts': 'reads messages of etcd',
   'src/discovery/redis/connection.ts': 'reads messages of Redis and of the system',

@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { createServer, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { type TestContext, test } from 'node:test';
+import { errorCodeOf, messageOf } from '../../base/thrown.ts';
 import type { ImportsJson } from '../../http/operators/services/imports.ts';
 import { targetAt } from '../remote/target.ts';
 import { batchLimits, writeBatches } from './batches.ts';
@@ -67,7 +68,7 @@ async function imported(t: TestContext, code: string | undefined, whileHeld = ()
     onBatch(count) {
       counts.written += count;
     },
-  }).catch((thrown: Error & { code?: string }) => thrown.code ?? thrown.message);
+  }).catch((thrown: unknown) => errorCodeOf(thrown) ?? messageOf(thrown));
   return { ...counts, error };
 }
 

@@ -81,7 +81,7 @@ function limit(t: TestContext, limits: Partial<typeof spoolLimits>): void {
 /** The state of each temporary file after each write. */
 function watchWrites(t: TestContext): Stats[] {
   const found: Stats[] = [];
-  const { appendFile } = handles;
+  const appendFile = Reflect.get(handles, 'appendFile');
   t.mock.method(handles, 'appendFile', async function (this: FileHandle, bytes: Uint8Array) {
     await appendFile.call(this, bytes);
     found.push(await this.stat());

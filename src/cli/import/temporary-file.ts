@@ -1,5 +1,5 @@
 // The temporary files of an import. They hold the rows in the clear, so only their owner may open
-// them, and they lose their name before the first write: nothing is left when the process is killed.
+// them, and they lose their name before the first write: a killed process leaves nothing.
 
 import { type FileHandle, mkdtemp, open } from 'node:fs/promises';
 import { tmpdir } from 'node:os';

@@ -6,7 +6,7 @@
 import { MalformedBytesError, utf8Bytes, utf8Text } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { isObject } from '../../base/plain-object.ts';
-import { escapeControlCharacters, shownJson } from '../../base/shown-json.ts';
+import { escapeControlCharacters, jsonProblemOf, shownJson } from '../../base/shown-json.ts';
 import type { Expiry, ImportSource } from '../api.ts';
 import { bytesIn, type Fields } from './answers.ts';
 import type { ValueFields } from './batch.ts';
@@ -165,7 +165,7 @@ function objectIn(position: InputPosition, text: string): Fields {
     parsed = JSON.parse(text);
   } catch (error) {
     if (!(error instanceof SyntaxError)) throw error;
-    reason = ` (${escapeControlCharacters(error.message.replace(/ \(line .*/, '')).toWellFormed()})`;
+    reason = ` (${jsonProblemOf(error)})`;
   }
   if (isObject(parsed) && !Array.isArray(parsed)) return parsed;
   if (text.startsWith('['))

@@ -62,7 +62,7 @@ export class LineCutter {
   }
 }
 
-/** The text of a line or an item that goes on in the next piece. Both methods throw INVALID_LINE. */
+/** A line or an item that goes on in the next piece. Both methods throw INVALID_LINE. */
 export class HeldText {
   #text = '';
 
@@ -85,7 +85,7 @@ export class HeldText {
   }
 }
 
-/** The source as text, in pieces of a bounded size. @throws MalformedBytesError, INVALID_ARGUMENT */
+/** The source as text, in bounded pieces. @throws MalformedBytesError, INVALID_ARGUMENT */
 export function textPieces(source: ImportSource): AsyncGenerator<string, void> {
   async function* bytes(): AsyncGenerator<Uint8Array, void> {
     for await (const piece of piecesOf(source)) yield bytesOf(piece);
