@@ -181,6 +181,7 @@ for (const format of ['csv', 'jsonl']) {
         '--table',
         to,
         '--big-integers',
+        '--numeric-dates',
         '--idempotency-key',
         format,
       ]);
