@@ -68,6 +68,7 @@ const cases: Readonly<Record<string, Case>> = {
   transfer: { values: ['#', 'a'] },
   rebuild: { values: ['#', 'c', 'b'], runBy: 'cli/comparison.test.ts' },
   'partitions split': { values: ['#'] },
+  'partitions retention': { rest: '# --keep-time 1d', refusal: /only a named log has limits/ },
   'members readmit': { values: ['c'], runBy: 'server/change-members.test.ts' },
   'members remove': { values: ['c'], runBy: 'server/change-members.test.ts' },
   'recover plan': { rest: 'old --members a --out plan.json', runBy: 'cli/bad-day.test.ts' },
