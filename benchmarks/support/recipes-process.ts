@@ -1,5 +1,5 @@
-// One process of the benchmarks `recipes` and `idle-workers`: a node with the recipes, or the client
-// of a server.
+// One process of the benchmarks `recipes` and `idle-workers`: a node with the recipes, or the
+// client of a server.
 
 import { createRequire } from 'node:module';
 import { join } from 'node:path';

@@ -25,7 +25,7 @@ function nodeWith(count: number) {
     };
     return database;
   });
-  const writeAll = (): number => databases.filter(({ write }) => write()).length;
+  const writeAll = (): number => databases.filter((each) => each.write()).length;
   return { clock, databases, writeAll };
 }
 

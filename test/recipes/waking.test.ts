@@ -240,8 +240,8 @@ recipeTest(
   'after many lines of one name were woken, the next wake-up is put off',
   async (stage) => {
     const { context, queryCount } = counted(stage, 'a', 1);
-    const look = async (): Promise<undefined> =>
-      void (await context.query({ kind: 'queue.size', name: 'q' } as never));
+    const look = (): Promise<undefined> =>
+      context.query({ kind: 'queue.size', name: 'q' } as never).then(() => undefined);
     for (let at = 0; at < 200; at++)
       void waitFor(context, { name: 'q' }, look).catch(ignoreFailure);
     await stage.a.queue('q').push(0);
@@ -271,12 +271,9 @@ recipeTest(
     await sleep(pollMs / 2);
     for (const queryCount of counts) queryCount();
     await sleep(10 * pollMs);
-    assert.deepEqual(counts.map((queryCount) => queryCount() >= 10).sort(), [
-      false,
-      false,
-      false,
-      true,
-    ]);
+    const polling = counts.map((queryCount) => queryCount()).filter((count) => count > 0);
+    assert.equal(polling.length, 1);
+    assert.ok((polling[0] ?? 0) >= 10);
   },
   { nodes: 4, settings: { replicationFactor: 3 } },
 );
