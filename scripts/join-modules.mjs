@@ -12,9 +12,13 @@ import { compacted } from './compact-module.mjs';
 /**
  * Connect has Protobuf as a peer dependency, so an installer may put it beside an application's
  * older Protobuf. Its copy imports ours. It stays among the dependencies, so that an audit sees it.
+ * The other package is used by the client, which pages load without a bundler or an import map.
  */
-const includedPackage = /^@connectrpc\//;
-/** Where its code and its licence go. */
+const includedPackage = /^@connectrpc\/|^@exodus\/bytes\//;
+const bytesFolder = new URL('../node_modules/@exodus/bytes/', import.meta.url);
+/** The copy of that one is in a folder that pages load anyway. */
+const bytesFile = 'base/exodus-bytes.js';
+/** Where Connect's code and the licences go. */
 const packagesFolder = 'packages/';
 
 /** The modules of Node.js that edge runtimes offer too. */
@@ -55,8 +59,7 @@ export async function joinedModules(from, entries) {
     plugins: [
       {
         name: 'modules',
-        resolveId: (id) =>
-          includedPackage.test(id) ? fileURLToPath(import.meta.resolve(id)) : null,
+        resolveId: (id) => (includedPackage.test(id) ? fileURLToPath(includedUrlOf(id)) : null),
         load: (id) => ({
           code: readFileSync(id, 'utf8').replace(/\/\/# sourceMappingURL=\S+$/, ''),
           map: existsSync(`${id}.map`) ? readFileSync(`${id}.map`, 'utf8') : { mappings: '' },
@@ -104,6 +107,8 @@ export async function joinedModules(from, entries) {
   // Connect has the Apache License, but no file with its text. This package has it unchanged.
   const licence = new URL('../node_modules/@opentelemetry/api/LICENSE', import.meta.url);
   texts.set(`${packagesFolder}LICENSE`, readFileSync(licence, 'utf8'));
+  const bytesLicence = readFileSync(new URL('LICENSE', bytesFolder), 'utf8');
+  texts.set(`${packagesFolder}LICENSE-exodus-bytes`, bytesLicence);
   for (const { fileName, code, map } of chunks) {
     const hasMap = map !== null && map.sources.length > 0 && !fileName.startsWith(packagesFolder);
     const link = hasMap ? `//# sourceMappingURL=${path.posix.basename(fileName)}.map\n` : '';
@@ -111,6 +116,19 @@ export async function joinedModules(from, entries) {
     if (hasMap) texts.set(`${fileName}.map`, map.toString());
   }
   return texts;
+}
+
+/**
+ * The client's package is taken as browsers get it, because that build runs on Node.js too.
+ *
+ * @param {string} id
+ */
+function includedUrlOf(id) {
+  if (!id.startsWith('@exodus/bytes/')) return import.meta.resolve(id);
+  const { exports } = /** @type {{ exports: Record<string, { browser: string }> }} */ (
+    JSON.parse(readFileSync(new URL('package.json', bytesFolder), 'utf8'))
+  );
+  return new URL(`${exports[id.replace('@exodus/bytes', '.')]?.browser}`, bytesFolder);
 }
 
 /**
@@ -180,7 +198,9 @@ function filesOf(modules) {
     const key = `${folderOf(name)} ${needs} ${users.map(Number).join('')}`;
     groups.set(key, [...(groups.get(key) ?? []), name]);
   }
-  const files = new Map([...modules.keys()].map((name) => [name, name]));
+  const fileOf = (/** @type {string} */ name) =>
+    name.startsWith(`${packagesFolder}@exodus/`) ? bytesFile : name;
+  const files = new Map([...modules.keys()].map((name) => [name, fileOf(name)]));
   /** @type {Map<string, number>} */
   const counts = new Map();
   for (const group of [...groups.values()].sort((one, other) => other.length - one.length)) {

@@ -1,6 +1,7 @@
 // Reads text files that people write, in the encodings that editors and shells use: UTF-8 with or
 // without a byte order mark, and UTF-16 with one, as on Windows.
 
+import { getBOMEncoding } from '@exodus/bytes/encoding-browser.js';
 import { joined, MalformedBytesError } from './bytes.ts';
 
 // Every JavaScript runtime has this class, but TypeScript's language library, the only one that
@@ -80,10 +81,9 @@ export function decodePemFile(bytes: Uint8Array): string {
   return lines.map((line) => (line.trim() === '' ? '' : `${line.trim()}\n`)).join('');
 }
 
-/** UTF-8 text never begins with a byte order mark of UTF-16. */
-function decoderFor([first, second]: Uint8Array, options = { fatal: true }): TextDecoder {
-  if (first === 0xff && second === 0xfe) return new TextDecoder('utf-16le', options);
-  return new TextDecoder(first === 0xfe && second === 0xff ? 'utf-16be' : 'utf-8', options);
+/** The Encoding Standard's `decode`, which the platform offers only without its first step. */
+function decoderFor(head: Uint8Array, options = { fatal: true }): TextDecoder {
+  return new TextDecoder(getBOMEncoding(head) ?? 'utf-8', options);
 }
 
 /** Undefined if the bytes are not valid. Without a piece, the stream ends. */

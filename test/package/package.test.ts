@@ -61,7 +61,8 @@ test('the package has all that its exports and pages lead to, and neither tests 
   const compiled = files
     .filter(
       (file) =>
-        file.startsWith('dist/') && !/^dist\/packages\/(?:@connectrpc\/|LICENSE)/.test(file),
+        file.startsWith('dist/') &&
+        !/^dist\/(?:packages\/(?:@connectrpc\/|LICENSE)|base\/exodus-bytes)/.test(file),
     )
     .map((file) => file.replace(/\.map$/, '').replace(/\/joined[-\d]*\.js$/, ''));
   const sourceOf = (file: string): string =>

@@ -295,8 +295,8 @@ test('the recipes, the client, the port and the routes of recipes stand on each 
 test('pure folders import nothing of Node and no package', () => {
   const offenders = code
     .filter((file) => pureFolders.includes(folderOf(file)))
-    // Only `kommander/client` loads it, and not the entry for pages without a bundler.
-    .filter((file) => file.path !== 'src/client/protocol/values.ts')
+    // The build gives these a copy of their package, so pages without a bundler can load them.
+    .filter(({ path }) => !/^src\/(?:client\/protocol\/values|base\/written-text)\.ts$/.test(path))
     .flatMap((file) => importsOf(file).filter(({ target }) => !target.startsWith('.')))
     .map(({ at, target }) => `${at} imports ${target}`);
   expectNone(offenders);

@@ -183,6 +183,7 @@ test('everything that the package exports has a source', () => {
 const pinned: Readonly<Record<string, string>> = {
   '@connectrpc/connect': 'copied',
   '@connectrpc/connect-node': 'copied',
+  '@exodus/bytes': 'copied',
   devalue: 'copied',
   'lit-html': 'copied',
   '@nxtedition/rocksdb': 'native',
