@@ -11,7 +11,7 @@ export interface SqliteOptions {
   readonly keys?: Readonly<Record<string, string>>;
 }
 
-/** What a column holds. An integer is a `bigint` only after `setReadBigInts`. */
+/** What a column holds. An integer is a `bigint` if it is unsafe, or after `setReadBigInts`. */
 export type SqlValue = null | number | bigint | string | Uint8Array;
 
 /** A value for a parameter of a statement. Whole numbers and booleans are bound as integers. */

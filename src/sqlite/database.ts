@@ -11,6 +11,7 @@ import { noteFile } from '../base/migration-files.ts';
 import { onRejection } from '../base/thenables.ts';
 import type { CompilableQuery, Database, SqlChanges, Statement } from './api.ts';
 import type { Connection, Prepared, Scope } from './connection.ts';
+import { exactRows, narrowed, narrowedRow } from './large-integers.ts';
 import {
   configuredStatement,
   type RowFormat,
@@ -22,6 +23,8 @@ import { lastRowid, statementsOf } from './sql.ts';
 
 type Method = 'run' | 'get' | 'all';
 type BindValues = readonly unknown[];
+/** For `get`, only the first, which may be missing. */
+type Rows = readonly (object | undefined)[];
 
 const defaultRowFormat: RowFormat = { readsBigInts: false, returnsArrays: false };
 /** For `run`. Without bigints, Node.js rounds a large rowid or throws, depending on its version. */
@@ -44,12 +47,24 @@ export function databaseOf(current: () => Connection | undefined): Database {
     rowFormat = defaultRowFormat,
   ): never {
     const connection = active();
-    const { runner } = connection.scope;
-    if (runner !== undefined)
-      return runBy(runner, method, selectOf(sql, given, rowFormat)) as never;
+    const { scope } = connection;
+    const { runner } = scope;
+    if (runner !== undefined) {
+      const read = (format: RowFormat): Rows =>
+        readBy(runner, method, selectOf(sql, given, format));
+      if (method !== 'run') return resultOf(method, read, { scope, rowFormat, isRead: true });
+      read(bigIntRowFormat);
+      const none = rowFormat.readsBigInts ? 0n : 0;
+      return { changes: none, lastInsertRowid: none } as never;
+    }
     return connection.timedAttempt(sql, () => {
-      const prepared = connection.prepareCached(sql, connection.scope.role);
-      const run = (): unknown => execute(prepared, method, given.map(bound), rowFormat);
+      const prepared = connection.prepareCached(sql, scope.role);
+      const values = given.map(bound);
+      const read = (format: RowFormat): Rows => readDirectly(prepared, method, values, format);
+      const run = (): unknown =>
+        method === 'run'
+          ? changesOf(prepared, values, rowFormat)
+          : resultOf(method, read, { scope, rowFormat, isRead: prepared.effect === 'read' });
       return prepared.setsSequence ? guardingSequences(connection, run) : run();
     }) as never;
   }
@@ -74,9 +89,12 @@ export function databaseOf(current: () => Connection | undefined): Database {
     };
   }
 
-  function iterate(sql: string, given: BindValues, rowFormat: RowFormat): IterableIterator<never> {
+  function iterate(sql: string, given: BindValues, wanted: RowFormat): IterableIterator<never> {
     const connection = active();
     const { scope } = connection;
+    // An iteration cannot begin again when it meets a large integer.
+    const isNarrowed = narrowsIntegers(scope, wanted);
+    const rowFormat = isNarrowed ? { ...wanted, readsBigInts: true } : wanted;
     const rows =
       scope.runner?.iterate(selectOf(sql, given, rowFormat)) ??
       iterateDirectly(sql, given, rowFormat);
@@ -91,7 +109,8 @@ export function databaseOf(current: () => Connection | undefined): Database {
       next() {
         if (active().scope !== scope) throw new TypeError('the command of this iterator has ended');
         const next = rows.next();
-        return next.done === true ? end() : { value: next.value as never };
+        if (next.done === true) return end();
+        return { value: (isNarrowed ? narrowedRow(next.value) : next.value) as never };
       },
       return: end,
     };
@@ -174,33 +193,53 @@ function copiedValue(value: SQLInputValue): SQLInputValue {
   return Object.fromEntries(fields) as never;
 }
 
-function runBy(runner: SelectRunner, method: Method, select: Select): unknown {
-  if (method === 'all') return runner.all(select);
-  const row = runner.first(select);
-  if (method === 'get') return row;
-  const none = select.readsBigInts ? 0n : 0;
-  return { changes: none, lastInsertRowid: none };
+/** Whether an integer is a number if it is safe, and else a bigint. */
+function narrowsIntegers(
+  { role, readsLargeIntegers }: Scope,
+  { readsBigInts }: RowFormat,
+): boolean {
+  return !readsBigInts && (role === 'query' || readsLargeIntegers === true);
 }
 
-function execute(
+function resultOf(
+  method: Method,
+  read: (rowFormat: RowFormat) => Rows,
+  { scope, rowFormat, isRead }: { scope: Scope; rowFormat: RowFormat; isRead: boolean },
+): never {
+  const rows = narrowsIntegers(scope, rowFormat)
+    ? exactRows(read, rowFormat, isRead)
+    : read(rowFormat);
+  return (method === 'all' ? rows : rows[0]) as never;
+}
+
+function readBy(runner: SelectRunner, method: Method, select: Select): Rows {
+  return method === 'all' ? runner.all(select) : [runner.first(select)];
+}
+
+function readDirectly(
   prepared: Prepared,
   method: Method,
   values: readonly SQLInputValue[],
   rowFormat: RowFormat,
-): unknown {
-  if (method === 'run') {
-    const { changes, lastInsertRowid } = configuredStatement(prepared, bigIntRowFormat).run(
-      ...values,
-    );
-    if (rowFormat.readsBigInts) return { changes, lastInsertRowid };
-    return { changes: Number(changes), lastInsertRowid: narrowed(lastInsertRowid) };
-  }
+): Rows {
   const statement = configuredStatement(prepared, rowFormat);
   if (method === 'all')
     return statement.all(...values).map((cells) => rowIn(prepared, rowFormat, cells));
   // Run a write to its end even for `get`: after its first row, it may still violate a foreign key.
   const row = prepared.effect === 'read' ? statement.get(...values) : statement.all(...values)[0];
-  return row && rowIn(prepared, rowFormat, row);
+  return [row && rowIn(prepared, rowFormat, row)];
+}
+
+function changesOf(
+  prepared: Prepared,
+  values: readonly SQLInputValue[],
+  { readsBigInts }: RowFormat,
+): object {
+  const { changes, lastInsertRowid } = configuredStatement(prepared, bigIntRowFormat).run(
+    ...values,
+  );
+  if (readsBigInts) return { changes, lastInsertRowid };
+  return { changes: Number(changes), lastInsertRowid: narrowed(lastInsertRowid) };
 }
 
 /**
@@ -235,11 +274,6 @@ function checkedSynchronous<Result>(result: Result): Result {
   throw new TypeError(
     'the function of a transaction cannot be async, because its command ends before an await does; remove async and await, and end each query of Drizzle with run(), get() or all()',
   );
-}
-
-function narrowed(integer: number | bigint): number | bigint {
-  const number = Number(integer);
-  return Number.isSafeInteger(number) ? number : integer;
 }
 
 function bound(value: unknown, position: number): SQLInputValue {

@@ -230,8 +230,14 @@ export class SqliteStore implements ServiceStore {
     own.resetCounters();
     const limit = own.summary.statementLimit;
     const bytesMax = limit?.term === sources.entry.term ? limit.bytes : undefined;
-    const refusesOtherKeys = own.summary.header.hasTransactions;
-    const scope: Scope = { role: 'command', sources, bytesMax, refusesOtherKeys };
+    const { hasTransactions } = own.summary.header;
+    const scope: Scope = {
+      role: 'command',
+      sources,
+      bytesMax,
+      refusesOtherKeys: hasTransactions,
+      readsLargeIntegers: hasTransactions,
+    };
     const result = connection.atomically(() => this.#runInScope(connection, scope, run));
     if (connection.otherKeyChange !== undefined)
       reportOtherKey(database, this.#isRerun ? undefined : this.#instance, sources.entry);

@@ -180,7 +180,6 @@ for (const format of ['csv', 'jsonl']) {
         path,
         '--table',
         to,
-        '--big-integers',
         '--numeric-dates',
         '--idempotency-key',
         format,

@@ -19,6 +19,7 @@ const club = defineMachine({
   }),
   commands: { run: (db, sql: string) => db.exec(sql) },
   queries: {
+    scores: (db) => db.all('SELECT score FROM people ORDER BY id'),
     rows(db, columns: string) {
       const statement = db.prepare<object>(`SELECT ${columns} FROM people ORDER BY id`);
       statement.setReadBigInts(true);
@@ -80,26 +81,17 @@ test('only the first of many skipped columns are named', async (t) => {
 test('no option that accepts more makes a file another one', async (t) => {
   const run = await importer(t, 'id,name,\nsame,Ann,\n,,""\n');
   assert.match((await run()).stdout, /^Imported 2 rows/);
-  const again = await run('--skip-unknown-columns', '--big-integers', '--numeric-dates');
+  const again = await run('--skip-unknown-columns', '--numeric-dates');
   assert.match(again.stdout, /^Nothing was written, because an earlier run/);
 });
 
-test('an integer that a number cannot hold is imported only with --big-integers', async (t) => {
-  for (const column of ['score', 'amount', 'other', 'code'])
-    for (const file of [
-      `id,${column}\na,9007199254740992\n`,
-      `\n{"id":"a","${column}":-9007199254740993}\n`,
-    ]) {
-      const { stderr } = await (await importer(t, file))();
-      assert.match(stderr, /line 2: .*RangeError.*--big-integers.*Nothing was written/, file);
-    }
-  const safe = await importer(t, 'id,score,name\na,-9007199254740991,9007199254740993\n');
-  assert.equal((await safe()).code, 0);
-  const big = await importer(t, 'id,score\nb,9007199254740993\n');
-  assert.equal((await big('--big-integers')).code, 0);
-  assert.deepEqual(await service().rows('score'), ['-9007199254740991', '9007199254740993']);
-  // Rows that are imported already need no option, so that any import can be resumed.
-  assert.match((await big()).stdout, /an earlier run has imported/);
+test('the service reads an imported integer exactly, also one that a number cannot hold', async (t) => {
+  const file = 'id,score\na,-9007199254740991\nb,9007199254740993\n';
+  assert.equal((await (await importer(t, file))()).code, 0);
+  assert.deepEqual(await service().scores(), [
+    { score: -9_007_199_254_740_991 },
+    { score: 9_007_199_254_740_993n },
+  ]);
 });
 
 test("a spreadsheet's serial date is imported only with --numeric-dates", async (t) => {
@@ -116,7 +108,10 @@ test("a spreadsheet's serial date is imported only with --numeric-dates", async 
   const dates = ['2024-03-04', '0', '-86400', '100000', '2460373.5', '20240304', '1709510400'];
   const lines = dates.map((date, at) => `${at},${date},45355\n`);
   assert.equal((await (await importer(t, `id,born,code\n${lines.join('')}`))()).stderr, '');
-  assert.equal((await (await importer(t, 'id,born\nz,45355\n'))('--numeric-dates')).code, 0);
+  const numeric = await importer(t, 'id,born\nz,45355\n');
+  assert.equal((await numeric('--numeric-dates')).code, 0);
+  // Rows that are imported already need no option, so that any import can be resumed.
+  assert.match((await numeric()).stdout, /an earlier run has imported/);
   assert.deepEqual(await service().rows('born'), [...dates, '45355']);
 });
 
@@ -128,7 +123,7 @@ for (const format of ['csv', 'jsonl']) {
     const path = join(temporaryDirectory(t), `people.${format}`);
     await sql('--export', path);
     await service().run('DELETE FROM people');
-    await sql('--import', path, '--big-integers', '--numeric-dates', '--idempotency-key', format);
+    await sql('--import', path, '--numeric-dates', '--idempotency-key', format);
     assert.deepEqual(await service().rows('*, typeof(other), typeof(born)'), all);
   });
 }
@@ -166,6 +161,6 @@ test('a file of JSON lines gets no advice about CSV', async (t) => {
 });
 
 test('the options for the values of a file need --import', async () => {
-  for (const flag of ['--skip-unknown-columns', '--big-integers', '--numeric-dates'])
+  for (const flag of ['--skip-unknown-columns', '--numeric-dates'])
     assert.match((await sql(flag)).stderr, new RegExp(`${flag} needs --import FILE`));
 });

@@ -27,7 +27,6 @@ interface SqlFlags {
   readonly table?: string;
   readonly skipExisting?: boolean;
   readonly skipUnknownColumns?: boolean;
-  readonly bigIntegers?: boolean;
   readonly numericDates?: boolean;
   readonly idempotencyKey?: string;
   readonly timeout: string;
@@ -90,7 +89,6 @@ export function addSqlCommand(program: Command): void {
     .option('--null <TEXT>', 'what stands for NULL in the file to import')
     .option('--skip-existing', 'import only the rows whose primary key the table lacks')
     .option('--skip-unknown-columns', 'import only the columns that the table has')
-    .option('--big-integers', 'import integers beyond 2^53, which must be read as bigints')
     .option('--numeric-dates', 'import numbers below 100,000 into columns of dates')
     .option('--idempotency-key <TEXT>', 'a new key imports a file that was imported before')
     .option('--timeout <SECONDS>', 'stop the statement after this time, at most 600', '30')
@@ -131,7 +129,6 @@ function importIn(service: string, sql: string | undefined, flags: SqlFlags): Im
       Object.entries({
         '--skip-existing': skipExisting,
         '--skip-unknown-columns': flags.skipUnknownColumns,
-        '--big-integers': flags.bigIntegers,
         '--numeric-dates': flags.numericDates,
         '--idempotency-key': idempotencyKey,
         '--null': flags.null,
@@ -154,7 +151,6 @@ function importIn(service: string, sql: string | undefined, flags: SqlFlags): Im
     idempotencyKey,
     skipsExisting: skipExisting === true,
     skipsUnknownColumns: flags.skipUnknownColumns,
-    hasBigIntegers: flags.bigIntegers,
     hasNumericDates: flags.numericDates,
   };
 }

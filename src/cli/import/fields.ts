@@ -10,8 +10,6 @@ export interface FileOptions {
   readonly nullText?: string | undefined;
   /** Fields for which the table has no column are left out, instead of being refused. */
   readonly skipsUnknownColumns?: boolean | undefined;
-  /** The service reads integers beyond 2^53 as bigints. */
-  readonly hasBigIntegers?: boolean | undefined;
   /** Small numbers in columns of dates are meant as they are. */
   readonly hasNumericDates?: boolean | undefined;
 }
