@@ -63,6 +63,11 @@ test('columns that the table lacks are refused with an option, which skips and n
   }
 });
 
+test('a row whose only value is in a skipped column with a name is still a row', async (t) => {
+  const run = await importer(t, 'id,name,age\nkept,Ann,1\n,,2\n');
+  assert.match((await run('--skip-unknown-columns')).stdout, /^Imported 2 rows/);
+});
+
 test('a file that names no column of the table is never imported as rows of NULLs', async (t) => {
   for (const file of ['a,Ann\nb,Bob\n', '{"":1}', '{"id":"a"}\n{"user":{"id":"b"}}\n'])
     for (const flags of [[], ['--skip-unknown-columns']]) {
@@ -157,6 +162,7 @@ test('a file of JSON lines gets no advice about CSV', async (t) => {
     assert.doesNotMatch(stderr, /CSV|line 2/);
   }
   const misnamed = await importer(t, 'id,name\nmisnamed,Ann\n', 'people.jsonl');
+  assert.match((await misnamed()).stderr, /line 1: it is not JSON.*--format csv/);
   assert.equal((await misnamed('--format', 'csv')).code, 0);
 });
 

@@ -80,6 +80,14 @@ test('rows are read while a batch waits for its answer', async (t) => {
   assert.deepEqual(await imported(t, undefined), { sent: 4, written: 4, error: undefined });
 });
 
+test("a batch is sent again with an ordinary key if the clients' sessions are used up", async (t) => {
+  assert.deepEqual(await imported(t, 'TOO_MANY_SESSIONS'), {
+    sent: 5,
+    written: 4,
+    error: undefined,
+  });
+});
+
 test('no batch is sent after one has failed', async (t) => {
   const error = 'PERMISSION_DENIED';
   assert.deepEqual(await imported(t, error), { sent: 1, written: 0, error });
