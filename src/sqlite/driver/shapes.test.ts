@@ -2,7 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { isWrite, type Shapes, shapeLimits } from './shapes.ts';
+import { objectsOf, type Shapes, shapeFor, shapeLimits } from './shapes.ts';
+
+const isWrite = (...given: Parameters<typeof shapeFor>): boolean => shapeFor(...given).isWrite;
 
 test('a remembered statement still needs all its values at each call', () => {
   const shapes: Shapes = new Map();
@@ -26,4 +28,11 @@ test('a driver keeps the latest 512 texts, and no long one', () => {
   for (const sql of [...texts, 'SELECT 0'.padEnd(shapeLimits.lengthMax + 1)])
     assert.equal(isWrite({ sql, parameters: [] }, shapes), false);
   assert.deepEqual([...shapes.keys()], texts.slice(2));
+});
+
+test('the rows of a remembered statement follow a change of its columns', () => {
+  const shape = shapeFor({ sql: 'SELECT * FROM t', parameters: [] }, new Map());
+  assert.deepEqual(objectsOf({ columns: ['a'], rows: [[1]] }, shape), [{ a: 1 }]);
+  assert.deepEqual(objectsOf({ columns: ['b'], rows: [[1]] }, shape), [{ b: 1 }]);
+  assert.deepEqual(objectsOf({ columns: ['b', 'c'], rows: [[1, 2]] }, shape), [{ b: 1, c: 2 }]);
 });

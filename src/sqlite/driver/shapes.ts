@@ -1,16 +1,21 @@
-// What the SQL driver learns from the text of a statement: whether it writes, and how many values
-// it needs. Libraries send the same few texts again and again, so a driver reads each only once.
+// What the SQL driver remembers of a statement: whether it writes, how many values it needs, and
+// its columns. Libraries send the same few texts again and again, so a driver reads each only once.
 
+import { must } from '../../base/assert.ts';
 import { invalidArgument } from '../../base/errors.ts';
 import { reasonOf } from '../../services/commands/thrown.ts';
+import type { SqlRow } from '../api.ts';
 import { parameterNames } from '../numbered-parameters.ts';
+import { rowMaker } from '../rows.ts';
 import { checkAllowed, shownSql, statementsOf, transactionVerbs, wordOf } from '../sql.ts';
-import type { Step } from './calls.ts';
+import type { Step, StepResult } from './calls.ts';
 import { noTransactions } from './kysely.ts';
 
-interface Shape {
+export interface Shape {
   readonly isWrite: boolean;
   readonly parameterCount: number;
+  /** For the columns of its last result, which a migration may change. */
+  rows?: { readonly columns: readonly string[]; readonly rowOf: ReturnType<typeof rowMaker> };
 }
 
 /** By text, from the oldest to the newest. Refused texts are not kept. */
@@ -22,14 +27,23 @@ export const shapeLimits = { countMax: 512, lengthMax: 16_384 } as const;
 /**
  * Also refuses what no replica would run, so that it costs no log entry. @throws INVALID_ARGUMENT
  */
-export function isWrite({ sql, parameters }: Step, shapes: Shapes): boolean {
+export function shapeFor({ sql, parameters }: Step, shapes: Shapes): Shape {
   const shape = shapes.get(sql) ?? keep(shapes, sql, shapeOf(sql));
   // SQLite would bind NULL to the others.
-  if (parameters.length >= shape.parameterCount) return shape.isWrite;
+  if (parameters.length >= shape.parameterCount) return shape;
   throw invalidArgument(
     'sql',
     `give a value for each ?, or null; this statement needs ${shape.parameterCount}, but has ${parameters.length}, and nothing was run: ${shownSql(sql)}`,
   );
+}
+
+/** The rows of a statement as objects. */
+export function objectsOf({ columns, rows }: StepResult, shape: Shape): SqlRow[] {
+  if (rows.length === 0) return [];
+  const known = shape.rows?.columns;
+  if (known?.length !== columns.length || known.some((name, at) => name !== columns[at]))
+    shape.rows = { columns, rowOf: rowMaker(columns) };
+  return rows.map(must(shape.rows, 'it was just made').rowOf) as SqlRow[];
 }
 
 function keep(shapes: Shapes, sql: string, shape: Shape): Shape {
