@@ -17,8 +17,8 @@ function nodeWith(count: number) {
     const pace = new CommitPace(home, commit);
     const database = {
       commitCount: 0,
-      write(): boolean {
-        if (pace.tryPostpone()) return false;
+      write(entryCount = 1): boolean {
+        if (pace.tryPostpone(entryCount)) return false;
         commit();
         return true;
       },
@@ -71,4 +71,13 @@ test('one busy database leaves the allowance to those that are seldom written', 
     if (ms % 200 === 0) assert.equal(quiet?.write(), true);
     clock.advance(1);
   }
+});
+
+test('a database is busy after 128 entries, of which at most 16 count in a batch', () => {
+  const commitCountFor = (entryCount: number): number => {
+    const [database] = nodeWith(1).databases;
+    for (let at = 0; at < 200; at++) database?.write(entryCount);
+    return database?.commitCount ?? 0;
+  };
+  assert.deepEqual([1, 4, 16, 1_000].map(commitCountFor), [128, 32, 8, 8]);
 });

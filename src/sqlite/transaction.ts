@@ -133,7 +133,8 @@ export class Transaction {
         own.summary.header.version !== version ||
         log.writePause !== undefined ||
         connection.stagesRows;
-      if (!this.#pace.tryPostpone() || mustCommitNow || this.#isLarge()) this.#commit();
+      const mayWait = this.#pace.tryPostpone(entries.length);
+      if (!mayWait || mustCommitNow || this.#isLarge()) this.#commit();
       return outcomes;
     } catch (error) {
       this.#entries = this.#entries.slice(0, answeredCount);
