@@ -38,8 +38,20 @@ export function saveBytes(bytes: Uint8Array): void {
   const { length } = bytes;
   if (call.kind === 'none' || length > savedLimits.arrayBytesMax || !Read.isFirst(bytes)) return;
   if (call.savedByteCount + length > savedLimits.callBytesMax) return;
+  call.saved.push(bytes, savedCopyOf(bytes));
   call.savedByteCount += length;
-  call.saved.push(bytes, Buffer.from(bytes));
+}
+
+/** Each call saves its first bytes here, because fresh memory costs far more than a copy. */
+let space: Buffer | undefined;
+
+function savedCopyOf(bytes: Uint8Array): Buffer {
+  const [start, end] = [call.savedByteCount, call.savedByteCount + bytes.length];
+  space ??= Buffer.allocUnsafeSlow(savedLimits.arrayBytesMax);
+  // An outer call may be using the space.
+  if (call.outer?.kind !== 'none' || end > space.length) return Buffer.from(bytes);
+  space.set(bytes, start);
+  return space.subarray(start, end);
 }
 
 /** Puts back what the call has changed. @returns the kind of one such value */
