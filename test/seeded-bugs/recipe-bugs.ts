@@ -64,7 +64,7 @@ export const recipeBugs: readonly SeededBug[] = [
     says: 'A lease holds one job that was lost twice, however many places it has.',
     profile: 'pauses',
     model: 'workers',
-    seed: 6,
+    seed: 4,
     places: [{ function: 'admit', beside: 'isSuspect', change: { condition: 'never' } }],
   },
   {
