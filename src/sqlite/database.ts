@@ -194,11 +194,8 @@ function copiedValue(value: SQLInputValue): SQLInputValue {
 }
 
 /** Whether an integer is a number if it is safe, and else a bigint. */
-function narrowsIntegers(
-  { role, readsLargeIntegers }: Scope,
-  { readsBigInts }: RowFormat,
-): boolean {
-  return !readsBigInts && (role === 'query' || readsLargeIntegers === true);
+function narrowsIntegers({ role, hasTransactions }: Scope, { readsBigInts }: RowFormat): boolean {
+  return !readsBigInts && (role === 'query' || hasTransactions === true);
 }
 
 function resultOf(

@@ -184,14 +184,14 @@ function checkRow(
 
 /** @param key of an existing row, and not that of the command */
 function checkFormerKey({ scope }: Connection, { name }: Table, key: unknown): void {
-  if (!scope?.refusesOtherKeys) return;
+  if (!scope?.hasTransactions) return;
   throw otherKeyError(scope, `change or delete a row of "${name}" with the key ${shown(key)}`);
 }
 
 function otherKeyError(scope: Scope | undefined, action: string): TypeError {
   const text = `a command with the key ${shown(scope?.sources.key)} cannot ${action}, which may belong to another partition`;
   // Before the step, a command may catch the error and store its text, so that must not change.
-  if (!scope?.refusesOtherKeys) return new TypeError(text);
+  if (!scope?.hasTransactions) return new TypeError(text);
   scope.otherKeyError ??= new TypeError(text + sendAdvice);
   return scope.otherKeyError;
 }

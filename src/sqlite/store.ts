@@ -231,13 +231,7 @@ export class SqliteStore implements ServiceStore {
     const limit = own.summary.statementLimit;
     const bytesMax = limit?.term === sources.entry.term ? limit.bytes : undefined;
     const { hasTransactions } = own.summary.header;
-    const scope: Scope = {
-      role: 'command',
-      sources,
-      bytesMax,
-      refusesOtherKeys: hasTransactions,
-      readsLargeIntegers: hasTransactions,
-    };
+    const scope: Scope = { role: 'command', sources, bytesMax, hasTransactions };
     const result = connection.atomically(() => this.#runInScope(connection, scope, run));
     if (connection.otherKeyChange !== undefined)
       reportOtherKey(database, this.#isRerun ? undefined : this.#instance, sources.entry);

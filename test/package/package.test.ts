@@ -92,6 +92,15 @@ test('no module is in two files, and a function keeps its name in a joined one',
       assert.ok(text.includes(`(${renamed}, 'name', { value: '${name}' })`), renamed);
 });
 
+test('no file loads @exodus/bytes, whose many modules would slow every start', () => {
+  const scripts = files.filter((file) => /^dist\/.*\.js$/.test(file));
+  assert.deepEqual(
+    scripts.filter((file) => /['"]@exodus\//.test(read(file))),
+    [],
+  );
+  assert.ok(read('dist/base/exodus-bytes.js').length < 4_096);
+});
+
 test('the build changes only the comments and the layout of a module', async () => {
   const script = new URL('../../scripts/compact-module.mjs', import.meta.url).href;
   const { compacted } = (await import(script)) as {

@@ -25,13 +25,13 @@ async function filled(directory?: string) {
 }
 
 function everyWay(db: Database): unknown[] {
-  const asArrays = db.prepare(all);
+  const asArrays = db.prepare<unknown[]>(all);
   asArrays.setReturnArrays(true);
   return [
     db.all(all),
     [...db.prepare(all).iterate()],
     values.map((_, at) => db.get(`${all} LIMIT 1 OFFSET ?`, at)),
-    asArrays.all().map((row) => ({ n: Object(row)[0], one: Object(row)[1] })),
+    asArrays.all().map(([n, one]) => ({ n, one })),
   ];
 }
 

@@ -1,4 +1,5 @@
 // An import reads its file once if its temporary file has room, and gets the same rows if not.
+// Alone: it opens a file first, to mock the methods of all file handles.
 
 import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
