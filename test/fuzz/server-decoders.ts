@@ -231,7 +231,7 @@ export const serverDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'import-lines',
-    covers: [],
+    covers: ['base/written-text.ts#decodeTextStream'],
     form: 'bytes',
     samples: [
       textSample(

@@ -221,6 +221,7 @@ test('Kysely works on top', async () => {
 
 test('rows are ordinary objects, whatever their columns are called', async () => {
   await using replica = open();
+  await replica.transact();
   const sql = 'SELECT 1 AS a, 2 AS __proto__, 3 AS a, 4 AS toString, 5 AS "0"';
   const check = (db: Database): void => {
     for (const row of [db.get(sql), ...db.all(sql), ...db.prepare(sql).iterate()]) {
@@ -228,10 +229,10 @@ test('rows are ordinary objects, whatever their columns are called', async () =>
       assert.equal(JSON.stringify(row), '{"0":5,"a":3,"__proto__":2,"toString":4}');
     }
     assert.deepEqual(db.get('SELECT 1 AS a, 2 AS b, 3 AS a'), { a: 3, b: 2 });
-    const large = db.prepare('SELECT 9007199254740993 AS n');
-    assert.throws(() => large.get());
+    const large = db.prepare('SELECT 9007199254740993 AS n, 1 AS one');
+    assert.deepEqual(large.get(), { n: 9_007_199_254_740_993n, one: 1 });
     large.setReadBigInts(true);
-    assert.deepEqual(large.get(), { n: 9_007_199_254_740_993n });
+    assert.deepEqual(large.get(), { n: 9_007_199_254_740_993n, one: 1n });
   };
   await replica.write(check);
   await replica.read(check);

@@ -11,7 +11,7 @@ export interface OwnMethods {
 }
 
 /** Whether the node's own replica answers its local queries of the partition, if that exists. */
-export async function readsHere(
+export async function isReadHere(
   node: KommanderNode,
   partitionId: PartitionId | undefined,
 ): Promise<boolean> {

@@ -6,7 +6,7 @@ import type { PartitionId, Timer } from '../../index.ts';
 import { pollMs, sleep } from '../calls/context.ts';
 import { wakeAll, wakeNamed, wakePolled } from '../calls/state-waits.ts';
 import { type AppliedCommand, appliedCommands } from './machine.ts';
-import { readsHere } from './own-methods.ts';
+import { isReadHere } from './own-methods.ts';
 import { type NodeContext, partitionIdOf } from './partition.ts';
 
 /**
@@ -54,7 +54,7 @@ export async function keepWaking(context: NodeContext, pauseMsPerLine: number): 
     const { size } = context.lines;
     const isSweepDue = clock.monotonicMs() - sweptMs >= wakeLimits.sweepMs + size;
     if (isSweepDue) sweptMs = clock.monotonicMs();
-    const wakesAll = isSweepDue || (size > 0 && !(await readsHere(node, partitionIdOf(context))));
+    const wakesAll = isSweepDue || (size > 0 && !(await isReadHere(node, partitionIdOf(context))));
     count = wakesAll ? wakeAll(context) : wakePolled(context);
   }
 
