@@ -11,7 +11,7 @@ import { noteFile } from '../base/migration-files.ts';
 import { onRejection } from '../base/thenables.ts';
 import type { CompilableQuery, Database, SqlChanges, Statement } from './api.ts';
 import type { Connection, Prepared, Scope } from './connection.ts';
-import { exactRows, narrowed, narrowedRow } from './large-integers.ts';
+import { exactRows, narrowed, narrowedRow, type Rows } from './large-integers.ts';
 import {
   configuredStatement,
   type RowFormat,
@@ -23,8 +23,6 @@ import { lastRowid, statementsOf } from './sql.ts';
 
 type Method = 'run' | 'get' | 'all';
 type BindValues = readonly unknown[];
-/** For `get`, only the first, which may be missing. */
-type Rows = readonly (object | undefined)[];
 
 const defaultRowFormat: RowFormat = { readsBigInts: false, returnsArrays: false };
 /** For `run`. Without bigints, Node.js rounds a large rowid or throws, depending on its version. */

@@ -5,15 +5,15 @@
 import { errorCodeOf } from '../base/thrown.ts';
 import type { RowFormat } from './rows.ts';
 
-/** The rows of a statement, or its first row if it has one. */
-type Read = (rowFormat: RowFormat) => readonly (object | undefined)[];
+/** The rows of a statement. For `get`, only the first, which may be missing. */
+export type Rows = readonly (object | undefined)[];
 
 /** @param isRepeatable whether the statement only reads */
 export function exactRows(
-  read: Read,
+  read: (rowFormat: RowFormat) => Rows,
   rowFormat: RowFormat,
   isRepeatable: boolean,
-): ReturnType<Read> {
+): Rows {
   if (isRepeatable)
     try {
       return read(rowFormat);
