@@ -2,6 +2,7 @@
 // `borders.test.ts` compares. Take off what is no longer imported, and add nothing.
 
 export const importsOfServices: Readonly<Record<string, readonly string[]>> = {
+  'node/api/copies/closed-database': ['services/instance'],
   'node/api/diagnosis/backup-rules': ['node/api/state/backup'],
   'node/api/diagnosis/bugs': ['services/instance'],
   'node/api/diagnosis/facts': [
@@ -25,7 +26,6 @@ export const importsOfServices: Readonly<Record<string, readonly string[]>> = {
     'services/service/answer-query',
     'services/service/backlogs',
   ],
-  'node/api/divergence/rebuild': ['node/api/backup/remote-copies'],
   'node/api/index': [
     'node/api/backup/backup',
     'node/api/backup/continuous',
@@ -49,8 +49,8 @@ export const importsOfServices: Readonly<Record<string, readonly string[]>> = {
     'node/api/backup/paused',
     'node/api/backup/positions',
     'node/api/backup/progress-exchange',
-    'node/api/backup/remote-copies',
     'node/api/services/messages/delivery-wait',
+    'node/api/backup/stopped-logs',
   ],
   'node/api/upgrade/versions': ['node/api/backup/versions'],
   'node/calls': ['services/service/answer-query'],

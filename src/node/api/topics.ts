@@ -5,7 +5,8 @@ import { lossTopic, progressTopic, surveyDigestTopic, surveyTopic } from './back
 import { silenceTopic } from './backup/paused.ts';
 import { positionsTopic } from './backup/positions.ts';
 import { memoryTopic } from './backup/progress-exchange.ts';
-import { backupTopics } from './backup/remote-copies.ts';
+import { stoppedTopics } from './backup/stopped-logs.ts';
+import { copyTopics } from './copies/remote-copies.ts';
 import { storesTopic } from './diagnosis/store-reports.ts';
 import { diagnosisTopics } from './diagnosis/topics.ts';
 import { rebuildTopic } from './divergence/rebuild.ts';
@@ -23,7 +24,8 @@ export const apiTopics: readonly Topic<unknown, unknown, Api>[] = [
   usedFeaturesTopic,
   storesTopic,
   ...diagnosisTopics,
-  ...backupTopics,
+  ...copyTopics,
+  ...stoppedTopics,
   positionsTopic,
   progressTopic,
   lossTopic,

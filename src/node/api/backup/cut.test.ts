@@ -12,8 +12,8 @@ import {
   type RangeChange,
 } from '../../../cluster/partition-map.ts';
 import { virtualClock } from '../../../testing/virtual-clock.ts';
+import type { BackupWork } from '../copies/local-copies.ts';
 import { takeCut } from './cut.ts';
-import type { BackupWork } from './local-copies.ts';
 import { silenceTopic } from './paused.ts';
 import { type LeaderPosition, positionsTopic } from './positions.ts';
 

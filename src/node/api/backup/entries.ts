@@ -5,13 +5,13 @@ import type { EntryRange } from '../../../backup/origin.ts';
 import { isKommanderError } from '../../../base/errors.ts';
 import { type Entry, type LogIndex, payloadBytesOf } from '../../../raft/types.ts';
 import { nowMs, retryingMs } from '../../shared/index.ts';
-import { type Cursor, nextPage } from '../feed/sources.ts';
 import {
   type BackupWork,
   backupCallLimits,
   isPartitionGoneError,
   notCopiedError,
-} from './local-copies.ts';
+} from '../copies/local-copies.ts';
+import { type Cursor, nextPage } from '../feed/sources.ts';
 import { isUnapplied, storedEntries } from './stopped-logs.ts';
 
 /** Ends early if no node has the next entry any more. @throws PARTITION_BUSY, and as a feed */

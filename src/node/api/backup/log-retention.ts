@@ -13,9 +13,9 @@ import {
   isDiskFull,
   type Partition,
 } from '../../replica/index.ts';
+import { holdLogAfter } from '../copies/local-copies.ts';
 import type { BackupHold, Continuous } from '../state/backup.ts';
 import type { Api } from '../state/context.ts';
-import { holdLogAfter } from './local-copies.ts';
 
 /**
  * The bytes under a hold are estimated from samples (`marks`), each of which is an applied index

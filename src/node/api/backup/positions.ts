@@ -17,8 +17,8 @@ import { roundTripLimits } from '../../control/index.ts';
 import { connectedIds, type Topic, tryCallPeer } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
 import { isAtVersion, isFenced, pauseAppending, resumeAppending } from '../../replica/index.ts';
+import { type BackupWork, backupCallLimits } from '../copies/local-copies.ts';
 import type { Api } from '../state/context.ts';
-import { type BackupWork, backupCallLimits } from './local-copies.ts';
 
 /** What a leader that has committed an entry of its term says of its log. */
 export interface LeaderPosition extends VoterSets {

@@ -24,10 +24,10 @@ import {
   partitionWithLog,
 } from '../../replica/index.ts';
 import type { WaitLimits } from '../../shared/index.ts';
+import { type BackupWork, backupCallLimits, notCopiedError } from '../copies/local-copies.ts';
 import type { LogReport } from '../state/backup.ts';
 import type { Api } from '../state/context.ts';
 import { endsTopic, keepEnds, logReportCodec } from './known-ends.ts';
-import { type BackupWork, backupCallLimits, notCopiedError } from './local-copies.ts';
 import { blocksQuorum, endOfTerm, stillHolds, stoppedEndOf } from './stopped-end.ts';
 
 /** Where the backup ends those of these partitions that are stopped for lack of their machine. */

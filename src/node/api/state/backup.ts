@@ -1,61 +1,24 @@
-// Declares what a node keeps for backups (docs/internals/backups.md). There are two parts:
+// Declares what a node keeps for backups (docs/internals/backups.md).
 //
-// - A backup needs a copy (a snapshot or a log) of every partition. A node that lacks a replica
-//   fetches the copy from a peer, which "holds" it meanwhile: pins it against deletion.
-// - The continuous backup. One node, the shipper, writes the logs as a series of records to the
-//   destination, a directory or bucket. Any node may have to take over, so each keeps on its disk
-//   some metadata about the backup (the "memory", `Remembered`): the cuts (recovery points) that
-//   are not in a record yet, and a `Mark`, which identifies the last record of a destination. A
-//   `Stamp` is the logical time that orders the changes of that metadata.
+// In a continuous backup, one node, the shipper, writes the logs as a series of records to the
+// destination, a directory or bucket. Any node may have to take over, so each keeps on its disk
+// some metadata about the backup (the "memory", `Remembered`): the cuts (recovery points) that are
+// not in a record yet, and a `Mark`, which identifies the last record of a destination. A `Stamp`
+// is the logical time that orders the changes of that metadata.
 
 import type * as code from '../../../backup/loaded.ts';
 import type { KeptCut, Mark, Stamp, Summary } from '../../../backup/memory.ts';
 import type { BackupSettings } from '../../../backup/options.ts';
 import type { Shipper } from '../../../backup/shipper.ts';
 import type { PartitionMap } from '../../../cluster/partition-map.ts';
-import type { Timer, Timestamp } from '../../../ports/clock.ts';
+import type { Timestamp } from '../../../ports/clock.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogPosition } from '../../../raft/log.ts';
 import type { VoterSets } from '../../../raft/quorum.ts';
 import type { LogIndex, ReplicaId, Term } from '../../../raft/types.ts';
 import type { Partition } from '../../replica/index.ts';
-import type { BackupLog, BackupState, BackupStatus, LogHold } from '../../shared/index.ts';
-
-/** What the manifest says about a copy, apart from its file. */
-export type CopyFacts = {
-  readonly index: LogIndex;
-  readonly term: Term;
-  readonly timestamp: Timestamp;
-} & (
-  | Pick<BackupState, 'kind' | 'machineIndex' | 'parts'>
-  | Pick<BackupLog, 'kind' | 'baseIndex' | 'baseTerm'>
-);
-
-export interface CopyPiece {
-  readonly bytes: Uint8Array;
-  /** Where the next piece begins: bytes of a state, or entries of a log, counted from 0. */
-  readonly end: number;
-}
-
-/** A state or log that stays on the disk of some node until it is freed. */
-export interface HeldCopy {
-  readonly facts: CopyFacts;
-  /** @param start 0, or the `end` of a piece */
-  chunks(start: number): AsyncIterable<CopyPiece>;
-  /** Must be called exactly once. */
-  free(): void;
-}
-
-/** A copy that this node holds for a peer. */
-export interface PeerHold {
-  /** The peer chooses the id. Later holds have higher ids. */
-  readonly holdId: number;
-  readonly endController: AbortController;
-  expiry: Timer | undefined;
-  /** Undefined while the snapshot is being written. */
-  outcome: PromiseSettledResult<HeldCopy> | undefined;
-}
+import type { BackupStatus, LogHold } from '../../shared/index.ts';
 
 /** Where the logs of a continuous backup end. */
 export interface ShippedLogs {
@@ -223,8 +186,6 @@ export interface Backups {
   continuousBackup: Continuous | undefined;
   /** A node makes one backup at a time. */
   isRunning: boolean;
-  /** At most one per partition and peer. */
-  readonly peerHolds: Map<`${PartitionId} ${NodeId}`, PeerHold>;
   /** The logs of this node's replicas that lack their machine. They cannot change. */
   readonly ownStoppedLogs: Map<PartitionId, Promise<LogReport>>;
   /** The partitions that were last found to have no quorum, because nodes lack their machine. */
@@ -255,7 +216,6 @@ export function newBackups(): Backups {
   return {
     continuousBackup: undefined,
     isRunning: false,
-    peerHolds: new Map(),
     ownStoppedLogs: new Map(),
     stoppedEnds: new Map(),
   };

@@ -9,6 +9,7 @@ import type { Shared } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import { type Backups, newBackups } from './backup.ts';
 import { type Certificates, newCertificates } from './certificates.ts';
+import type { PeerHolds } from './copies.ts';
 import { type History, newHistory } from './diagnosis.ts';
 import { newReadiness, type Readiness } from './readiness.ts';
 import type { Relay } from './services/messages.ts';
@@ -39,6 +40,8 @@ export interface Api extends Shared {
   readonly certificates: Certificates;
   readonly readiness: Readiness;
   readonly backups: Backups;
+  /** @owner api/copies */
+  readonly peerHolds: PeerHolds;
   readonly sessions: OwnSessions;
   /** The partitions whose replica on this node is being rebuilt. @owner api/divergence */
   readonly rebuildingIds: Set<PartitionId>;
@@ -59,6 +62,7 @@ export function newApi(shared: Shared, control: Control): Api {
     certificates: newCertificates(),
     readiness: newReadiness(),
     backups: newBackups(),
+    peerHolds: new Map(),
     sessions: newOwnSessions(),
     rebuildingIds: new Set(),
     autoRebuilds: new Map(),

@@ -23,8 +23,8 @@ import { callPeer, poll, retry, retryOn, throwWithoutEffect } from '../../peers/
 import { callLeader, ledPartition, partitionOf } from '../../replica/index.ts';
 import type { ReadResult, SnapshotPart } from '../../shared/index.ts';
 import { limitsOf, takeRequestId } from '../../shared/index.ts';
-import type { CopyFacts, CopyPiece, HeldCopy, PeerHold } from '../state/backup.ts';
 import type { Api } from '../state/context.ts';
+import type { CopyFacts, CopyPiece, HeldCopy, PeerHold } from '../state/copies.ts';
 import {
   type BackupWork,
   backupCallLimits,
@@ -36,7 +36,6 @@ import {
   type VersionedRange,
   type WantedCopy,
 } from './local-copies.ts';
-import { stoppedTopics } from './stopped-logs.ts';
 
 /**
  * In election timeouts: how long a hold lasts, and how often the node that makes the backup renews
@@ -194,7 +193,7 @@ const holdTopic: Topic<HoldName & WantedCopy, CopyFacts | undefined, Api> = {
   ),
   answer(api, request, from) {
     const { id } = partitionOf(api.replicas, request.partitionId);
-    const formerId = api.backups.peerHolds.get(`${id} ${from}`)?.holdId ?? 0;
+    const formerId = api.peerHolds.get(`${id} ${from}`)?.holdId ?? 0;
     if (formerId < request.holdId) void beginHold(api, from, request);
     const { outcome } = renewedHold(api, from, request);
     if (outcome?.status === 'rejected') throw outcome.reason;
@@ -250,7 +249,7 @@ const freeTopic: Topic<HoldName, void, Api> = {
   answer: (api, name, from) => endHold(api, from, name),
 };
 
-export const backupTopics: readonly Topic<unknown, unknown, Api>[] = [
+export const copyTopics: readonly Topic<unknown, unknown, Api>[] = [
   locateTopic,
   holdTopic,
   holdWithLogTopic,
@@ -259,7 +258,6 @@ export const backupTopics: readonly Topic<unknown, unknown, Api>[] = [
   pieceTopic,
   renewTopic,
   freeTopic,
-  ...stoppedTopics,
 ];
 
 /** Never rejects: the hold keeps the error for the peer. */
@@ -273,14 +271,14 @@ async function beginHold(api: Api, peer: NodeId, request: HoldName & WantedCopy)
     outcome: undefined,
   };
   const { signal } = hold.endController;
-  api.backups.peerHolds.set(`${partitionId} ${peer}`, hold);
+  api.peerHolds.set(`${partitionId} ${peer}`, hold);
   [hold.outcome] = await Promise.allSettled([holdLocalCopy({ api, signal }, request)]);
   if (signal.aborted && hold.outcome.status === 'fulfilled') hold.outcome.value.free();
 }
 
 function renewedHold(api: Api, peer: NodeId, name: HoldName): PeerHold {
   const { clock, electionMs } = api.settings;
-  const hold = api.backups.peerHolds.get(`${name.partitionId} ${peer}`);
+  const hold = api.peerHolds.get(`${name.partitionId} ${peer}`);
   if (hold?.holdId !== name.holdId) throw notHeldError(api, name);
   hold.expiry?.cancel();
   hold.expiry = clock.setTimer(leaseElectionTimeouts * electionMs, () => endHold(api, peer, name));
@@ -288,7 +286,7 @@ function renewedHold(api: Api, peer: NodeId, name: HoldName): PeerHold {
 }
 
 /** Ends this hold, or an earlier one of the same partition. */
-function endHold({ backups: { peerHolds } }: Api, peer: NodeId, name: HoldName): void {
+function endHold({ peerHolds }: Api, peer: NodeId, name: HoldName): void {
   const key = `${name.partitionId} ${peer}` as const;
   const hold = peerHolds.get(key);
   if (hold === undefined || hold.holdId > name.holdId) return;

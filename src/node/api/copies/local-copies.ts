@@ -44,8 +44,8 @@ import {
   storedData,
   waited,
 } from '../../shared/index.ts';
-import type { CopyPiece, HeldCopy } from '../state/backup.ts';
 import type { Api } from '../state/context.ts';
+import type { CopyPiece, HeldCopy } from '../state/copies.ts';
 import { closedDatabaseOf } from './closed-database.ts';
 
 /** The node and the signal of the backup for which a function works. */
