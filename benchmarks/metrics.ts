@@ -51,8 +51,7 @@ registerHooks({
     return { ...loaded, source };
   },
 });
-const { nodeOf } = await import('../src/node/node.ts');
-const { openLayers } = await import('../src/node/opening.ts');
+const { nodeOf, openLayers } = await import('../src/whole-node/node.ts');
 
 context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable());
 metrics.setGlobalMeterProvider(new MeterProvider({ readers: [new PulledMetrics()] }));

@@ -21,11 +21,11 @@ import {
   refusedByMachine,
   routedVersion,
 } from './replica/index.ts';
-import type { KommanderNode, NodeSettings } from './shared/index.ts';
+import type { NodeSettings, RaftNode } from './shared/index.ts';
 import { jsonOf } from './shared/index.ts';
 
 /** @param node the public interface of `layers` */
-export function nodeCalls(layers: Layers, node: KommanderNode): NodeCalls {
+export function nodeCalls(layers: Layers, node: RaftNode): NodeCalls {
   return {
     entryBytesMax: layers.settings.entryBytesMax,
     statusJson: () => JSON.stringify(node.status()),

@@ -1,6 +1,6 @@
-// Builds the public object of a node, `KommanderNode`, whose methods are documented in
-// `shared/api/node.ts`. `opening.ts` opens the node, and its `Life` (the lifecycle object) closes
-// it.
+// Builds the public object of a node, whose methods are documented in `shared/api/node.ts`.
+// `opening.ts` opens the node, and its `Life` (the lifecycle object) closes it. `src/whole-node`
+// adds the methods of services and backups.
 //
 // Each method checks its arguments and delegates to one of the node's layers: `api` (routing,
 // sessions, feeds), `control` (members and partitions), `replicas` (the Raft groups on this node)
@@ -14,20 +14,11 @@ import type { NodeId } from '../ports/transport.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import { forgetLeader } from '../raft/raft.ts';
 import { systemClock } from '../time/system-clock.ts';
-import type { Owner } from './api/index.ts';
 import {
-  awaitEntry,
-  awaitMessages,
-  backUp,
   cancelTimers,
   diagnosisMethods,
-  directOf,
-  eventMethods,
   feedOf,
   flushPendingWrites,
-  keysByMachine,
-  liveOf,
-  machineMethods,
   metricsOf,
   migrateFirst,
   noteHttpCertificates,
@@ -35,9 +26,7 @@ import {
   queryReplica,
   rebuild,
   requireVersion,
-  routeAt,
   routeOf,
-  serviceHandle,
   ticketMethods,
   timeMethods,
   unreadyReasons,
@@ -48,7 +37,6 @@ import {
   writeOnce,
 } from './api/index.ts';
 import {
-  awaitMachinePartitions,
   balanceMethods,
   hasLeft,
   makeSingleChange,
@@ -59,10 +47,8 @@ import {
   setMembers,
 } from './control/index.ts';
 import type { Layers } from './layers.ts';
-import { openLayers } from './opening.ts';
 import type { Partition, WriteArguments } from './replica/index.ts';
 import {
-  awaitSwitch,
   checkedKey,
   checkedRead,
   checkedWrite,
@@ -71,7 +57,6 @@ import {
   checkRoom,
   checkServing,
   countLeaderTask,
-  deliveredIndex,
   guard,
   hasReplica,
   holdLog,
@@ -97,8 +82,7 @@ import {
 import type {
   CommitResult,
   KommanderNode,
-  NodeOptions,
-  OwnNode,
+  RaftNode,
   ReadmissionResult,
   ReplicateOptions,
   SetMembersOptions,
@@ -111,7 +95,6 @@ import {
   checkedOptions,
   checkOpen,
   limitsOf,
-  nameOfMachine,
   waited,
   warnOfCheckpointOptions,
   warnOfSystemWrite,
@@ -122,30 +105,20 @@ import { statusOf } from './status.ts';
 /** The default timeout of `setMembers`. New replicas may need many gigabytes. */
 const setMembersMsMax = 600_000;
 
-/** Opens a node in this thread. The public function is in `open/open.ts`. */
-export async function openNode(options: NodeOptions): Promise<KommanderNode> {
-  return nodeOf(await openLayers(options, nodeOf));
-}
-
-/** The public interface of an open node. */
-export function nodeOf(layers: Layers): KommanderNode {
-  const methodsByPartitionId = partitionMethods(layers.control);
+/** The public interface of an open node, without the methods of services and backups. */
+export function raftNodeOf(layers: Layers): RaftNode {
   const close = (): Promise<void> => layers.lifecycle.close();
   const diagnosis = diagnosisMethods(layers.api);
-  const node: OwnNode = {
+  const node: RaftNode = {
     nodeId: layers.settings.nodeId,
     ...(layers.settings.clock !== systemClock && { clock: layers.settings.clock }),
-    ...methodsByPartitionId,
-    ...machineMethods(() => owner, layers.settings, {
-      ...methodsByPartitionId,
-      route: (key) => routeOf(layers.api, key),
-    }),
+    ...partitionMethods(layers.control),
+    route: (key) => routeOf(layers.api, key),
     ...balanceMethods(layers.control),
     ...diagnosis,
     explain: async (options) => withAdviceOnPort(node, await diagnosis.explain(options)),
     ...ticketMethods(layers.api),
     ...timeMethods(layers.peers),
-    ...eventMethods(() => owner),
     replicate: ((
       partitionId: PartitionId,
       first: WriteArguments[0],
@@ -229,7 +202,6 @@ export function nodeOf(layers: Layers): KommanderNode {
       options?.replica === undefined
         ? query(layers.api, () => partitionId, request, options)
         : queryReplica(layers.api, { partitionId, nodeId: options.replica }, request, options),
-    service: (machine) => serviceHandle(owner, machine, liveOf) as never,
     transferLeadership: async (partitionId, to, options) => {
       const limits = limitsOf(
         layers.replicas,
@@ -274,7 +246,6 @@ export function nodeOf(layers: Layers): KommanderNode {
     },
     verify: (partitionId, options) => verify(layers.api, partitionId, options),
     rebuild: (partitionId, options) => rebuild(layers.api, partitionId, options),
-    backup: ({ signal } = {}) => backUp(layers.api, signal),
     partitionIds: () => partitionIdsOf(layers.cluster.map),
     status: (page) => statusOf(layers, page),
     upgradeStatus: (options) => upgradeStatus(layers.api, options),
@@ -285,36 +256,6 @@ export function nodeOf(layers: Layers): KommanderNode {
     off: layers.events.off,
     close,
     [Symbol.asyncDispose]: close,
-  };
-  const machineOf: Owner['machineOf'] = (id) => partitionOf(layers.replicas, id).machine;
-  // What the typed handles (`service`, `subscribe` and others) use of this node. They get nothing
-  // else, because they also run against a node in another thread.
-  const owner: Owner = {
-    node,
-    directCalls: directOf(layers.api),
-    machineOf,
-    isMerged: (partitionId) => isMerged(layers.cluster.map, partitionId),
-    indexOf: (partitionId) => deliveredIndex(partitionOf(layers.replicas, partitionId)),
-    timeMs: () => Math.floor(layers.time.steadyClock.wallMs()),
-    timing: { clock: layers.settings.clock, attemptMs: layers.settings.proposalTimeoutMs },
-    lifecycle: layers.lifecycle,
-    parts: new Map(),
-    metering: layers,
-    awaitEntry: (...given) => awaitEntry(layers.api, ...given),
-    awaitSwitch: (call, options) => awaitSwitch(layers.replicas, call, options),
-    awaitMessages: (machine, command, options) =>
-      awaitMessages(
-        layers.api,
-        { ...command, machine: nameOfMachine(layers.settings, machine) },
-        options,
-      ),
-    keysOf: keysByMachine({
-      settings: layers.settings,
-      map: () => layers.cluster.map,
-      machineOf,
-      routeAt: (hash) => routeAt(layers.api, hash),
-      awaitPartitions: (name, options) => awaitMachinePartitions(layers.control, name, options),
-    }),
   };
   return node;
 }

@@ -9,11 +9,16 @@ import { notesOf } from '../base/error-notes.ts';
 import { invalidOption, isKommanderError } from '../base/errors.ts';
 import type { Discovery } from '../ports/discovery.ts';
 import type { WalEvents } from '../ports/wal.ts';
-import { beginContinuous, loadBackup, syncTelemetryProviders } from './api/index.ts';
+import { syncTelemetryProviders } from './api/index.ts';
 import { buildLayers, randomOf } from './build-layers.ts';
 import { nodeCalls } from './calls.ts';
 import { storeStops } from './closing.ts';
-import { checkJoinOption, firstStateOf, listenForFormerCluster } from './control/index.ts';
+import {
+  checkJoinOption,
+  firstStateOf,
+  handVotesOver,
+  listenForFormerCluster,
+} from './control/index.ts';
 import type { Layers } from './layers.ts';
 import { frameOverheadBytes, ownReplicaId } from './peers/index.ts';
 import { attachLayers, enterCluster, newPresence } from './presence.ts';
@@ -32,7 +37,7 @@ import {
   runStart,
   stopReplica,
 } from './replica/index.ts';
-import type { KommanderNode, NodeOptions, NodeSettings } from './shared/index.ts';
+import type { NodeOptions, NodeSettings, RaftNode } from './shared/index.ts';
 import {
   checkFixedNodes,
   checkOptions,
@@ -45,19 +50,28 @@ import { startTimer } from './ticker.ts';
 
 export type { CoreTrace };
 
-/**
- * @param publicNodeOf creates the public interface, which handles calls from client programs
- * @param onBuilt is called before anything is restored
- */
-export async function openLayers(
-  given: NodeOptions,
-  publicNodeOf: (layers: Layers) => KommanderNode,
-  trace?: CoreTrace,
-  onBuilt?: (layers: Layers) => void,
-): Promise<Layers> {
+/** What the caller adds to a node while it opens. */
+export interface OpeningHooks {
+  /** Creates the public interface, which handles calls from client programs. */
+  readonly publicNodeOf: (layers: Layers) => RaftNode;
+  readonly trace?: CoreTrace | undefined;
+  /** Is called before anything is restored, with the metadata of the log store. */
+  readonly onBuilt?: (layers: Layers, meta: ReadonlyMap<string, Uint8Array>) => void;
+}
+
+/** @throws INVALID_OPTION */
+export function checkedSettings(given: NodeOptions): NodeSettings {
   const settings = checkOptions(given);
   checkFrames(settings, given.transport.frameBytesMax);
-  const backup = settings.backup && (await loadBackup(settings.backup, settings.clock));
+  return settings;
+}
+
+/** Opens a node without services and backups. @param settings the checked form of `given` */
+export async function openRaftLayers(
+  given: NodeOptions,
+  settings: NodeSettings,
+  { publicNodeOf, trace, onBuilt }: OpeningHooks,
+): Promise<Layers> {
   const options = {
     discovery: given.discovery ?? noDiscovery,
     wal: guardedWal(given.wal, settings.logger),
@@ -103,8 +117,9 @@ export async function openLayers(
     noteLogIds(layers.replicas);
     settings.storeHome.onTrouble = (...given) => noteStoreTrouble(layers.replicas, ...given);
     openedResources.add({ close: () => closeStores(settings.storeHome) });
-    onBuilt?.(layers);
-    if (backup !== undefined) beginContinuous(layers.api, backup, contents.meta);
+    onBuilt?.(layers, contents.meta);
+    if (settings.voters !== undefined)
+      layers.lifecycle.attach({ beforeClose: () => handVotesOver(layers.control) });
     // A replica that was suspected of having diverged stays so after a restart.
     resumeDoubts(layers.replicas, contents.meta);
     for (const damage of damages) stopReplica(layers.replicas, ...damage);

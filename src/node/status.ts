@@ -4,7 +4,6 @@ import { hashOfKey } from '../cluster/hash-ranges.ts';
 import { logFields, machineField, partitionIdsOf } from '../cluster/partition-map.ts';
 import type { NodeId } from '../ports/transport.ts';
 import { emptyConfState } from '../raft/types.ts';
-import { backupStatus } from './api/index.ts';
 import { partitionRolesOf, shownMember } from './control/index.ts';
 import type { Layers } from './layers.ts';
 import { isConnected, isTooOld, otherDirectoryOf } from './peers/index.ts';
@@ -35,7 +34,7 @@ export function statusOf(layers: Layers, page?: StatusOptions): NodeStatus {
   const partitions = ids.slice(0, limit).map((id) => partitionOf(layers.replicas, id));
   const partitionsWithMembers = partitions.filter((partition) => knowsMembers(layers, partition));
   const { nodeId } = layers.settings;
-  const backup = backupStatus(layers.api);
+  const backup = layers.api.continuousBackup?.status();
   return {
     nodeId,
     clusterId: clusterIdOf(layers.cluster.genesis),

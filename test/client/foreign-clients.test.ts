@@ -17,11 +17,11 @@ import {
 } from '@connectrpc/connect-node';
 import { credentials } from '@grpc/grpc-js';
 import { dynamicDiscovery } from '../../src/discovery/dynamic.ts';
-import { openNode } from '../../src/node/node.ts';
 import { Node } from '../../src/transport/generated/kommander/v1/client_pb.ts';
 import type { SecurityOptions } from '../../src/transport/security/security-options.ts';
 import { socketTransport } from '../../src/transport/socket.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
+import { openNode } from '../../src/whole-node/node.ts';
 import { type CertificatesOf, testCertificates } from '../support/certificates.ts';
 import { plainClient } from '../support/grpc-client.ts';
 import { hasIpv6 } from '../support/ports.ts';

@@ -10,13 +10,13 @@ import { test } from 'node:test';
 import { inspect, promisify } from 'node:util';
 import { must } from '../../src/base/assert.ts';
 import { staticDiscovery } from '../../src/discovery/static.ts';
-import { openNode } from '../../src/node/node.ts';
 import type { KommanderNode } from '../../src/node/shared/api/node.ts';
 import type { StateMachine } from '../../src/ports/state-machine.ts';
 import { commandEntryType, encodeCommand } from '../../src/server/keys/store/command.ts';
 import { KeyValueMachine } from '../../src/server/keys/store/machine.ts';
 import { grpcTransport } from '../../src/transport/grpc.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
+import { openNode } from '../../src/whole-node/node.ts';
 import {
   callFailure,
   callUntilTaken,

@@ -8,7 +8,6 @@ import path from 'node:path';
 import { test } from 'node:test';
 import { isErrorCode } from '../../src/base/errors.ts';
 import { staticDiscovery } from '../../src/discovery/static.ts';
-import { openNode } from '../../src/node/node.ts';
 import type { NodeOptions } from '../../src/node/shared/api/options.ts';
 import { metaKeys } from '../../src/node/shared/formats/meta.ts';
 import { decodePayload } from '../../src/node/shared/formats/payload.ts';
@@ -22,6 +21,7 @@ import { securityOptionTables } from '../../src/transport/security/security-opti
 import { handshakeHeaders } from '../../src/transport/stream/grpc-framing.ts';
 import { memoryWal } from '../../src/wal/memory.ts';
 import { KeyKind } from '../../src/wal/rocksdb/keys.ts';
+import { openNode } from '../../src/whole-node/node.ts';
 import {
   anchorOf,
   fencesOf,

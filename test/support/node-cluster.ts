@@ -8,8 +8,6 @@ import { utf8Bytes } from '../../src/base/bytes.ts';
 import { isKommanderError } from '../../src/base/errors.ts';
 import { staticDiscovery } from '../../src/discovery/static.ts';
 import type { Layers } from '../../src/node/layers.ts';
-import { nodeOf } from '../../src/node/node.ts';
-import { openLayers } from '../../src/node/opening.ts';
 import type { KommanderNode } from '../../src/node/shared/api/node.ts';
 import type { NodeOptions } from '../../src/node/shared/api/options.ts';
 import type { ObservedEvent } from '../../src/ports/observer.ts';
@@ -21,6 +19,7 @@ import {
 } from '../../src/testing/simulation/platform/process-clock.ts';
 import { type VirtualClock, virtualClock } from '../../src/testing/virtual-clock.ts';
 import { type MemoryNetwork, memoryNetwork } from '../../src/transport/memory.ts';
+import { nodeOf, openLayers } from '../../src/whole-node/node.ts';
 import { type Journal, journal } from './journal.ts';
 import { type NodeDisk, nodeDisk } from './node-disk.ts';
 

@@ -1,15 +1,5 @@
 // What `api` offers: the methods of the public node, and what the wiring drives.
 
-export { backUp } from './backup/backup.ts';
-export {
-  backupStatus,
-  beginContinuous,
-  endBackup,
-  flushBackup,
-  loadBackup,
-  retainLog,
-  tickBackup,
-} from './backup/continuous.ts';
 export { noteBug } from './diagnosis/bugs.ts';
 export { noteHttpCertificates } from './diagnosis/certificate-report.ts';
 export { noteUnwatched, tickHistory } from './diagnosis/history.ts';
@@ -29,15 +19,6 @@ export { isServing, unreadyReasons } from './readiness/verdict.ts';
 export { waitForReady } from './readiness/waiting.ts';
 export { queryReplica } from './routing/replica-query.ts';
 export { query, routeAt, routeOf } from './routing/route.ts';
-export { directOf } from './services/calls/direct.ts';
-export { keysByMachine } from './services/calls/machine-keys.ts';
-export { machineMethods } from './services/calls/machine-methods.ts';
-export { serviceHandle } from './services/calls/service-handles.ts';
-export type { Owner } from './services/calls/typed-handles.ts';
-export { liveOf } from './services/events/live.ts';
-export { eventMethods } from './services/events/methods.ts';
-export { awaitMessages } from './services/messages/delivery-wait.ts';
-export { relayMessages, tickRelays } from './services/messages/relay.ts';
 export {
   expireGroupedWrites,
   flushAllPendingWrites,

@@ -3,10 +3,12 @@
 // node in a worker thread has a list in each thread.
 
 /**
- * The shutdown hooks of a component that lives as long as a node. Each function is called at most
- * once, in this order.
+ * The hooks of a component that lives as long as a node. Each but `tick` is called at most once, in
+ * this order.
  */
 export interface Attachment {
+  /** Called at every tick of the node's timer, in the node's thread; also while the node closes. */
+  tick?(): void;
   /**
    * Ends work that needs a working node. It is called as soon as the node fails or is removed,
    * and else when the node closes. It must not throw.
@@ -14,8 +16,9 @@ export interface Attachment {
   stop?(): void;
   /**
    * Drains the requests already accepted, within its own time limit. The node still takes calls.
+   * @returns undefined if there is nothing to wait for
    */
-  beforeClose?(): Promise<void>;
+  beforeClose?(): Promise<unknown> | undefined;
   /** Frees resources. It is called even if an earlier step of closing has failed. */
   afterClose?(): Promise<void> | void;
 }
@@ -23,6 +26,8 @@ export interface Attachment {
 /** The attachments of a node. A later one may use the earlier ones, so it ends before them. */
 export class Life {
   readonly #attachments = new Set<Attachment>();
+  /** Those with a `tick`. A node may have thousands of others, such as subscriptions. */
+  readonly #ticking = new Set<Attachment>();
   readonly #stopped = new Set<Attachment>();
   readonly #closeLayers: () => Promise<void>;
   #hasFailed = false;
@@ -38,13 +43,19 @@ export class Life {
 
   attach(attachment: Attachment): void {
     this.#attachments.add(attachment);
+    if (attachment.tick !== undefined) this.#ticking.add(attachment);
     if (this.#hasFailed) this.#stop(attachment);
   }
 
   /** For an attachment that ends before its node. */
   detach(attachment: Attachment): void {
     this.#attachments.delete(attachment);
+    this.#ticking.delete(attachment);
     this.#stopped.delete(attachment);
+  }
+
+  tick(): void {
+    for (const attachment of this.#ticking) attachment.tick?.();
   }
 
   /**
@@ -73,9 +84,14 @@ export class Life {
     };
     for (const attachment of this.#lastFirst()) {
       this.#stop(attachment);
-      // A node that has nothing to finish must refuse calls as soon as `close` has returned its
-      // promise, so nothing is awaited for an attachment that lacks `beforeClose`.
-      if (attachment.beforeClose !== undefined) await attempt(() => attachment.beforeClose?.());
+      try {
+        // A node that has nothing to finish must refuse calls as soon as `close` has returned its
+        // promise, so nothing is awaited then.
+        const draining = attachment.beforeClose?.();
+        if (draining !== undefined) await draining;
+      } catch (error) {
+        errors.push(error);
+      }
     }
     await attempt(this.#closeLayers);
     for (const attachment of this.#lastFirst()) await attempt(() => attachment.afterClose?.());

@@ -6,8 +6,6 @@ import { settingsOf } from '../../base/option-table.ts';
 import { isRelaying } from '../../node/api/services/messages/relay.ts';
 import { machinesAwaitingPartitions } from '../../node/control/index.ts';
 import type { Layers } from '../../node/layers.ts';
-import { nodeOf } from '../../node/node.ts';
-import { openLayers } from '../../node/opening.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
 import { keptBuildsKey } from '../../node/shared/frozen-machines.ts';
@@ -16,6 +14,7 @@ import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { PartitionId, Wal } from '../../ports/wal.ts';
 import { type MemoryNetwork, memoryNetwork } from '../../transport/memory.ts';
 import { memoryWal } from '../../wal/memory.ts';
+import { nodeOf, openLayers } from '../../whole-node/node.ts';
 import { advance } from './advance-time.ts';
 import {
   reservedOptions,

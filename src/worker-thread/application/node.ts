@@ -17,11 +17,8 @@ import { hashOfKey, partitionOfHash } from '../../cluster/hash-ranges.ts';
 import { isMerged, partitionIdsOf, spaceOf } from '../../cluster/partition-map.ts';
 import { withAdviceOnPort } from '../../node/api/diagnosis/port-advice.ts';
 import { keysByMachine } from '../../node/api/services/calls/machine-keys.ts';
-import { machineMethods } from '../../node/api/services/calls/machine-methods.ts';
-import { serviceHandle } from '../../node/api/services/calls/service-handles.ts';
 import type { Owner } from '../../node/api/services/calls/typed-handles.ts';
-import { liveOf } from '../../node/api/services/events/live.ts';
-import { eventMethods } from '../../node/api/services/events/methods.ts';
+import { serviceMethods } from '../../node/api/services/methods.ts';
 import type { WriteArguments } from '../../node/replica/calls/arguments.ts';
 import { checkedKey } from '../../node/replica/calls/arguments.ts';
 import type {
@@ -133,9 +130,7 @@ export function nodeProxy(parts: ProxyParts): KommanderNode {
       machines.noteIndex(id, position.index);
       return position;
     },
-    ...eventMethods(() => owner),
-    service: (machine) => serviceHandle(owner, machine, liveOf) as never,
-    ...machineMethods(() => owner, settings, {
+    ...serviceMethods(() => owner, settings, {
       route: (key) => routeAt(parts, hashOfKey(checkedKey(key), view.map().keyRouting)),
       splitPartition: proxied('splitPartition'),
       mergePartitions: proxied('mergePartitions'),

@@ -10,8 +10,6 @@ import { invalidOption } from '../../base/errors.ts';
 import { noteBug } from '../../node/api/diagnosis/bugs.ts';
 import { noteIncident } from '../../node/api/diagnosis/incidents.ts';
 import type { Layers } from '../../node/layers.ts';
-import { nodeOf } from '../../node/node.ts';
-import { openLayers } from '../../node/opening.ts';
 import { lacksQuorum } from '../../node/replica/leadership/quorum.ts';
 import type { LogHold } from '../../node/shared/api/log.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
@@ -22,6 +20,7 @@ import type { DiscoveredNode, Discovery } from '../../ports/discovery.ts';
 import type { Observer } from '../../ports/observer.ts';
 import type { Transport } from '../../ports/transport.ts';
 import type { Wal } from '../../ports/wal.ts';
+import { nodeOf, openLayers } from '../../whole-node/node.ts';
 import { Channel } from '../channel.ts';
 import type {
   AdapterName,

@@ -4,7 +4,6 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { must } from '../../../src/base/assert.ts';
 import { staticDiscovery } from '../../../src/discovery/static.ts';
-import { openNode } from '../../../src/node/node.ts';
 import type { NodeCalls } from '../../../src/ports/calls.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import { encodeRequest } from '../../../src/services/service/formats.ts';
@@ -12,6 +11,7 @@ import { valueCall } from '../../../src/services/service/state-values.ts';
 import { sqlCall } from '../../../src/services/service/tables.ts';
 import { memoryNetwork } from '../../../src/transport/memory.ts';
 import { memoryWal } from '../../../src/wal/memory.ts';
+import { openNode } from '../../../src/whole-node/node.ts';
 
 const endpoint = '127.0.0.1:1';
 

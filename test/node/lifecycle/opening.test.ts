@@ -5,10 +5,10 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isKommanderError, KommanderError } from '../../../src/base/errors.ts';
 import { staticDiscovery } from '../../../src/discovery/static.ts';
-import { openNode } from '../../../src/node/node.ts';
 import type { DiscoveredNode, Discovery } from '../../../src/ports/discovery.ts';
 import type { Transport } from '../../../src/ports/transport.ts';
 import { memoryWal } from '../../../src/wal/memory.ts';
+import { openNode } from '../../../src/whole-node/node.ts';
 import { nodeCluster, testSettings, text } from '../../support/node-cluster.ts';
 
 /** A transport that refuses one endpoint, and counts how often it is closed. */

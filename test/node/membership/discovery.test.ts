@@ -5,11 +5,11 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type DynamicDiscovery, dynamicDiscovery } from '../../../src/discovery/dynamic.ts';
 import { registryDiscovery } from '../../../src/discovery/registry/registry.ts';
-import { openNode } from '../../../src/node/node.ts';
 import type { NodeOptions } from '../../../src/node/shared/api/options.ts';
 import type { DiscoveryContext } from '../../../src/ports/discovery.ts';
 import type { Transport } from '../../../src/ports/transport.ts';
 import { memoryWal } from '../../../src/wal/memory.ts';
+import { openNode } from '../../../src/whole-node/node.ts';
 import {
   electionMs,
   type NodeCluster,

@@ -4,8 +4,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { staticDiscovery } from '../../../src/discovery/static.ts';
-import { openNode } from '../../../src/node/node.ts';
 import { memoryWal } from '../../../src/wal/memory.ts';
+import { openNode } from '../../../src/whole-node/node.ts';
 import {
   beginWrites,
   joinAll,

@@ -5,9 +5,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { staticDiscovery } from '../../../src/discovery/static.ts';
-import { openNode } from '../../../src/node/node.ts';
 import type { KommanderNode, NodeStatus } from '../../../src/node/shared/api/node.ts';
 import { memoryWal } from '../../../src/wal/memory.ts';
+import { openNode } from '../../../src/whole-node/node.ts';
 import { journal } from '../../support/journal.ts';
 import {
   codeOf,

@@ -4,10 +4,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { KommanderError } from '../../../src/base/errors.ts';
-import { nodeOf } from '../../../src/node/node.ts';
-import { openLayers } from '../../../src/node/opening.ts';
 import type { Frame, Lane, NodeId, Transport } from '../../../src/ports/transport.ts';
 import { memoryWal } from '../../../src/wal/memory.ts';
+import { nodeOf, openLayers } from '../../../src/whole-node/node.ts';
 import { codeOf, nodeCluster, testSettings, text } from '../../support/node-cluster.ts';
 
 type Receive = (peer: NodeId, lane: Lane, frame: Frame) => void;

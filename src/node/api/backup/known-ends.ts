@@ -20,6 +20,7 @@ import type { Topic } from '../../peers/index.ts';
 import { scheduleTurn, storeMeta } from '../../replica/index.ts';
 import { metaKeys } from '../../shared/index.ts';
 import type { LogReport, StoppedEnd } from '../state/backup.ts';
+import { backupsOf } from '../state/backup.ts';
 import type { Api } from '../state/context.ts';
 
 /** Far more terms than the uncommitted end of a log has. */
@@ -53,17 +54,18 @@ export const endsTopic: Topic<void, readonly StoppedEnd[], Api> = {
     }),
     partitionCountMax,
   ),
-  answer: ({ backups }) => [...backups.stoppedEnds.values()],
+  answer: (api) => [...backupsOf(api).stoppedEnds.values()],
 };
 
-export function loadEnds({ backups }: Api, meta: ReadonlyMap<string, Uint8Array>): void {
+export function loadEnds(api: Api, meta: ReadonlyMap<string, Uint8Array>): void {
   const bytes = meta.get(metaKeys.stoppedEnds);
   for (const end of bytes ? decode(endsTopic.response, bytes) : [])
-    backups.stoppedEnds.set(end.partitionId, end);
+    backupsOf(api).stoppedEnds.set(end.partitionId, end);
 }
 
-export function keepEnds({ backups, cluster, replicas }: Api, ends: readonly StoppedEnd[]): void {
-  const { stoppedEnds } = backups;
+export function keepEnds(api: Api, ends: readonly StoppedEnd[]): void {
+  const { cluster, replicas } = api;
+  const { stoppedEnds } = backupsOf(api);
   if (ends.every((end) => isDeepStrictEqual(end, stoppedEnds.get(end.partitionId)))) return;
   for (const end of ends) stoppedEnds.set(end.partitionId, end);
   for (const id of stoppedEnds.keys()) if (!cluster.map.entries.has(id)) stoppedEnds.delete(id);

@@ -15,6 +15,7 @@ import {
 } from '../../replica/index.ts';
 import { holdLogAfter } from '../copies/local-copies.ts';
 import type { BackupHold, Continuous } from '../state/backup.ts';
+import { backupsOf } from '../state/backup.ts';
 import type { Api } from '../state/context.ts';
 
 /**
@@ -35,7 +36,7 @@ export function retainAllLogs(api: Api): void {
  */
 export function retainLog(api: Api, partition: Partition): void {
   const { id, raft, keyRange } = partition;
-  const logHolds = api.backups.continuousBackup?.logHolds;
+  const logHolds = backupsOf(api).continuousBackup?.logHolds;
   if (logHolds === undefined) return;
   if (id === 0 || logHolds.has(partition) || keyRange.applied.isEmptied) return;
   // Before the first tick, every replica counts as a member: the entry that adds it to the

@@ -35,6 +35,7 @@ import { connectedIds, type Topic, tryCallPeer } from '../../peers/index.ts';
 import { scheduleTurn, storeMeta } from '../../replica/index.ts';
 import { decodeMetadata, limitsOf, metaKeys, nowMs } from '../../shared/index.ts';
 import type { Continuous, MemberKeep, Repair, Survey } from '../state/backup.ts';
+import { backupsOf } from '../state/backup.ts';
 import type { Api } from '../state/context.ts';
 
 const surveyCodec: Codec<Survey> = record<Survey>({
@@ -63,7 +64,7 @@ export const surveyTopic: Topic<Survey, Survey, Api> = {
   request: surveyCodec,
   response: surveyCodec,
   answer(api, told) {
-    const { continuousBackup } = api.backups;
+    const { continuousBackup } = backupsOf(api);
     // Without the option `backup`, a member asks for no period.
     if (continuousBackup === undefined) return withOwnKeep(api, told, 0);
     learn(api, continuousBackup, told);
@@ -83,7 +84,7 @@ export const surveyDigestTopic: Topic<void, SurveyDigest, Api> = {
   request: nothing,
   response: extensible<SurveyDigest>({ digest: optional(text) }, { digest: undefined }),
   answer(api) {
-    const { continuousBackup } = api.backups;
+    const { continuousBackup } = backupsOf(api);
     if (continuousBackup === undefined) return { digest: undefined };
     // The stored survey may have the period from before a restart.
     learn(api, continuousBackup, emptySurvey);

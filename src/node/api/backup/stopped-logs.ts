@@ -26,6 +26,7 @@ import {
 import type { WaitLimits } from '../../shared/index.ts';
 import { type BackupWork, backupCallLimits, notCopiedError } from '../copies/local-copies.ts';
 import type { LogReport } from '../state/backup.ts';
+import { backupsOf } from '../state/backup.ts';
 import type { Api } from '../state/context.ts';
 import { endsTopic, keepEnds, logReportCodec } from './known-ends.ts';
 import { blocksQuorum, endOfTerm, stillHolds, stoppedEndOf } from './stopped-end.ts';
@@ -90,14 +91,10 @@ export async function sourceWithoutMachine(
 }
 
 /** Whether the entries up to this index must be read with `storedEntries`: a feed lacks them. */
-export function isUnapplied(
-  { replicas, backups }: Api,
-  partitionId: PartitionId,
-  index: LogIndex,
-): boolean {
+export function isUnapplied(api: Api, partitionId: PartitionId, index: LogIndex): boolean {
   return (
-    lacksMachine(replicas, partitionId) ||
-    index <= (backups.stoppedEnds.get(partitionId)?.index ?? 0)
+    lacksMachine(api.replicas, partitionId) ||
+    index <= (backupsOf(api).stoppedEnds.get(partitionId)?.index ?? 0)
   );
 }
 
@@ -110,7 +107,7 @@ export async function storedEntries(
   partitionId: PartitionId,
   fromIndex: LogIndex,
 ): Promise<readonly Entry[] | undefined> {
-  const { index = 0, term = 0 } = work.api.backups.stoppedEnds.get(partitionId) ?? {};
+  const { index = 0, term = 0 } = backupsOf(work.api).stoppedEnds.get(partitionId) ?? {};
   const request = { partitionId, fromIndex, index, term };
   let isCompacted = false;
   for (const nodeId of nodeIdsOf(work.api)) {
@@ -132,7 +129,7 @@ const logsTopic: Topic<readonly PartitionId[], LogReports, Api> = {
   request: list(whole, partitionCountMax),
   response: list(optional(logReportCodec), partitionCountMax),
   async answer(api, ids) {
-    const { ownStoppedLogs } = api.backups;
+    const { ownStoppedLogs } = backupsOf(api);
     const reports: (LogReport | undefined)[] = [];
     for (const id of ids) {
       const partition = partitionWithLog(api.replicas, id);

@@ -7,6 +7,7 @@ import { machineField } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { hasReplica, machineNameOf, planSwitch, surveyVersions } from '../../replica/index.ts';
 import type { MachineVersions } from '../../shared/index.ts';
+import type { Continuous } from '../state/backup.ts';
 import type { Api } from '../state/context.ts';
 
 /** Asks the members only about partitions of which this node has no replica. @throws ABORTED */
@@ -39,11 +40,13 @@ export async function serviceVersions(
  * Adds the versions that the backup needs. Until those are known, every version that a node has
  * counts as needed, so that no code is deleted.
  */
-export function withBackupNeeds({ backups }: Api, versions: MachineVersions): MachineVersions {
-  if (backups.continuousBackup === undefined) return versions;
+export function withBackupNeeds(
+  continuous: Continuous,
+  versions: MachineVersions,
+): MachineVersions {
   // `needs` has, for each service, the oldest version needed to restore the newest cut
   // (`ofNewestCut`), and to restore any cut (`ofAnyCut`).
-  const { marks, needs } = backups.continuousBackup.localState.summary;
+  const { marks, needs } = continuous.localState.summary;
   const { machine, nodes, neededVersion } = versions;
   const { ofNewestCut = 0, ofAnyCut = 0 } = needs?.find((each) => each.machine === machine) ?? {};
   // Without `marks` (fingerprints of the backup's records) there is no recovery point yet, and the

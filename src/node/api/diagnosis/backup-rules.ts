@@ -5,7 +5,7 @@ import { periodText } from '../../../base/durations.ts';
 import { thresholds } from '../../../base/thresholds.ts';
 import { durationText, sizeText, timeText } from '../../../base/wording.ts';
 import type { Finding } from '../../shared/index.ts';
-import type { BackupFacts } from '../state/backup.ts';
+import type { BackupFacts } from '../state/continuous-backup.ts';
 import type { Facts } from './facts.ts';
 
 export function backupFindings({ backup, ownReport }: Facts): Finding[] {

@@ -19,7 +19,7 @@ import type {
   NodeReport,
   ReplicaReport,
 } from '../../shared/index.ts';
-import type { BackupFacts } from '../state/backup.ts';
+import type { BackupFacts } from '../state/continuous-backup.ts';
 
 /** Why a member has given no report. */
 export type Absence = NonNullable<NodeOverview['absence']>;

@@ -6,7 +6,6 @@ import type { ErrorCode } from '../../../base/errors.ts';
 import { troubledReplicas } from '../../replica/index.ts';
 import type { CallCounts, DurationName, Finding, NodeReport } from '../../shared/index.ts';
 import { usesOf } from '../../shared/index.ts';
-import { backupStatus } from '../backup/continuous.ts';
 import { delayMsOf } from '../diagnosis/service-rules.ts';
 import type { Api } from '../state/context.ts';
 import { consumerSeries } from './consumer-series.ts';
@@ -411,7 +410,7 @@ export const metricTable: readonly (ValueRow | HistogramRow)[] = [
     unit: 's',
     description: 'For how long the continuous backup may have lacked a write. Absent without one.',
     measure({ api }) {
-      const status = backupStatus(api);
+      const status = api.continuousBackup?.status();
       return status && status.ageMs / 1_000;
     },
   },

@@ -10,6 +10,7 @@ import type * as code from '../../../backup/loaded.ts';
 import type { KeptCut, Mark, Stamp, Summary } from '../../../backup/memory.ts';
 import type { BackupSettings } from '../../../backup/options.ts';
 import type { Shipper } from '../../../backup/shipper.ts';
+import { partOf } from '../../../base/parts.ts';
 import type { PartitionMap } from '../../../cluster/partition-map.ts';
 import type { Timestamp } from '../../../ports/clock.ts';
 import type { NodeId } from '../../../ports/transport.ts';
@@ -18,7 +19,8 @@ import type { LogPosition } from '../../../raft/log.ts';
 import type { VoterSets } from '../../../raft/quorum.ts';
 import type { LogIndex, ReplicaId, Term } from '../../../raft/types.ts';
 import type { Partition } from '../../replica/index.ts';
-import type { BackupStatus, LogHold } from '../../shared/index.ts';
+import type { LogHold } from '../../shared/index.ts';
+import type { Api } from './context.ts';
 
 /** Where the logs of a continuous backup end. */
 export interface ShippedLogs {
@@ -138,8 +140,6 @@ export interface Continuous extends LoadedBackup {
   unknownKeepsSinceMs: ReadonlyMap<NodeId, number>;
   /** The partitions whose replicas differed when this node last looked. */
   readonly divergedIds: Set<PartitionId>;
-  /** Must be called before a replica's state is changed outside its log. */
-  readonly onRepair: (partitionId: PartitionId) => void;
   readonly watch: Watch;
   /** The peers that have told the shipper that their destination does not have the backup. */
   readonly destinationMismatches: Map<
@@ -164,21 +164,6 @@ export interface Continuous extends LoadedBackup {
   askAtMs: number;
   readonly logHolds: Map<Partition, BackupHold>;
   heldBytes: number;
-}
-
-/** What the findings about a continuous backup are made from. */
-export interface BackupFacts extends BackupStatus {
-  readonly intervalMs: number;
-  /** The retention period of each member: infinite if it is ambiguous, undefined if unknown. */
-  readonly keeps: ReadonlyMap<NodeId, number | undefined>;
-  /** Why this node's own period is ambiguous. */
-  readonly keepAmbiguity: string | undefined;
-  /** Whether this node has waited so long for the period of some member that it should know it. */
-  readonly isSurveyOverdue: boolean;
-  /** Whether the destination is a directory that does not answer this node. */
-  readonly isVolumeHung: boolean;
-  /** On the shipper: why the destinations of other running nodes do not have the backup. */
-  readonly differences: ReadonlyMap<NodeId, string>;
 }
 
 export interface Backups {
@@ -212,7 +197,11 @@ export interface StoppedEnd extends LogPosition {
   readonly reports: readonly LogReport[];
 }
 
-export function newBackups(): Backups {
+export function backupsOf(api: Api): Backups {
+  return partOf(api, newBackups);
+}
+
+function newBackups(): Backups {
   return {
     continuousBackup: undefined,
     isRunning: false,

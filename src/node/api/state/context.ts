@@ -1,18 +1,18 @@
 // `Api`: the context that all functions behind the node's public methods get. It has the lower
 // layers, and this layer's state.
 
+import type { Parts } from '../../../base/parts.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Control } from '../../control/index.ts';
 import type { Peers } from '../../peers/index.ts';
-import type { Replicas } from '../../replica/index.ts';
+import type { Partition, Replicas } from '../../replica/index.ts';
 import type { Shared } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
-import { type Backups, newBackups } from './backup.ts';
 import { type Certificates, newCertificates } from './certificates.ts';
+import type { ContinuousBackup } from './continuous-backup.ts';
 import type { PeerHolds } from './copies.ts';
 import { type History, newHistory } from './diagnosis.ts';
 import { newReadiness, type Readiness } from './readiness.ts';
-import type { Relay } from './services/messages.ts';
 import { newOwnSessions, type OwnSessions } from './sessions.ts';
 
 /**
@@ -39,7 +39,6 @@ export interface Api extends Shared {
   readonly history: History;
   readonly certificates: Certificates;
   readonly readiness: Readiness;
-  readonly backups: Backups;
   /** @owner api/copies */
   readonly peerHolds: PeerHolds;
   readonly sessions: OwnSessions;
@@ -47,8 +46,12 @@ export interface Api extends Shared {
   readonly rebuildingIds: Set<PartitionId>;
   /** @owner api/divergence */
   readonly autoRebuilds: Map<PartitionId, RebuildState>;
-  /** @owner api/services/messages */
-  readonly relays: Map<PartitionId, Relay>;
+  /** The state of services and backups, which are attached from above. */
+  readonly parts: Parts;
+  /** Undefined without the option `backup`. */
+  continuousBackup: ContinuousBackup | undefined;
+  /** As that of `ReplicaOwner`. Undefined on a node without the methods of services. */
+  onServiceApplied: ((partition: Partition) => void) | undefined;
 }
 
 export function newApi(shared: Shared, control: Control): Api {
@@ -61,11 +64,12 @@ export function newApi(shared: Shared, control: Control): Api {
     history: newHistory(nowMs(shared)),
     certificates: newCertificates(),
     readiness: newReadiness(),
-    backups: newBackups(),
     peerHolds: new Map(),
     sessions: newOwnSessions(),
     rebuildingIds: new Set(),
     autoRebuilds: new Map(),
-    relays: new Map(),
+    parts: new Map(),
+    continuousBackup: undefined,
+    onServiceApplied: undefined,
   };
 }

@@ -29,7 +29,6 @@ import type {
   WaitLimits,
 } from '../../shared/index.ts';
 import { nowMs, spaceOfName } from '../../shared/index.ts';
-import { withBackupNeeds } from '../backup/versions.ts';
 import type { Api } from '../state/context.ts';
 
 /** Obstacles that are listed for one machine. A failed migration gives one for each partition. */
@@ -78,10 +77,8 @@ export async function machineVersions(
     const ofOthers = behind.flatMap(({ partitionIds, obstacles }) =>
       partitions.some(comesWithRelease) || partitionIds.includes(ids[0] ?? 0) ? [] : obstacles,
     );
-    const status = withBackupNeeds(
-      api,
-      versionsOf(memberFacts, { machine, ids, ofOthers, isBuiltIn }),
-    );
+    const ofCluster = versionsOf(memberFacts, { machine, ids, ofOthers, isBuiltIn });
+    const status = api.continuousBackup?.withNeeds(ofCluster) ?? ofCluster;
     const builds = buildsOf(api, ids[0] ?? 0, status);
     const versions = { ...status, ...(builds && { builds }), ...(progress && { progress }) };
     const isPlain = partitions.every(({ versionState }) => versionState?.facts.isPlain);

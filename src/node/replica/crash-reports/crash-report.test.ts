@@ -20,8 +20,7 @@ import {
 import { virtualClock } from '../../../testing/virtual-clock.ts';
 import { memoryNetwork } from '../../../transport/memory.ts';
 import { memoryWal } from '../../../wal/memory.ts';
-import { nodeOf } from '../../node.ts';
-import { openLayers } from '../../opening.ts';
+import { nodeOf, openLayers } from '../../../whole-node/node.ts';
 import { recordingBytesFor } from '../state/partition.ts';
 import { crashReportOf } from './crash-report.ts';
 import {

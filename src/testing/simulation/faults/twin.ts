@@ -5,9 +5,9 @@
 import { isKommanderError } from '../../../base/errors.ts';
 import { sleep } from '../../../base/sleep.ts';
 import { staticDiscovery } from '../../../discovery/static.ts';
-import { openNode } from '../../../node/node.ts';
 import type { Transport } from '../../../ports/transport.ts';
 import { memoryWal } from '../../../wal/memory.ts';
+import { openNode } from '../../../whole-node/node.ts';
 import { oneOf, randomStreamOf } from '../plan/options.ts';
 import type { SimulatedNetwork } from '../platform/network.ts';
 import { processClock } from '../platform/process-clock.ts';

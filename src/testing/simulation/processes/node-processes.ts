@@ -12,13 +12,12 @@
 import { isKommanderError } from '../../../base/errors.ts';
 import type { Random } from '../../../base/random.ts';
 import { staticDiscovery } from '../../../discovery/static.ts';
-import { nodeOf } from '../../../node/node.ts';
-import { openLayers } from '../../../node/opening.ts';
 import type { ObservedEvent } from '../../../ports/observer.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { isJoint } from '../../../raft/membership.ts';
 import type { TraceEvent } from '../../../raft/trace.ts';
 import { Role } from '../../../raft/types.ts';
+import { nodeOf, openLayers } from '../../../whole-node/node.ts';
 import { checkComparisonEvent } from '../checks/comparison.ts';
 import { checkRemoved } from '../checks/fleet.ts';
 import { checkLogStart, noteMembersAt } from '../checks/log-start.ts';

@@ -10,11 +10,10 @@ import type { MachineFactory } from '../../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../../ports/wal.ts';
 import type { TypedMachine } from '../../../../services/machine.ts';
 import type {
-  ChangesById,
   KommanderNode,
   NodeSettings,
   PartitionChangeOptions,
-  Route,
+  PlainMethods,
   SplitOptions,
 } from '../../../shared/index.ts';
 import { badArgument, checkedHash, checkedOptions, nameOfMachine } from '../../../shared/index.ts';
@@ -24,11 +23,6 @@ import { type Owner, onlyPartition, typedPartition, typedRoute } from './typed-h
 
 type Key = string | Uint8Array;
 type AnyMachine = TypedMachine<unknown, unknown, unknown>;
-
-/** The forms of the methods that take no machine. */
-interface PlainMethods extends ChangesById {
-  readonly route: (key: Key) => Route;
-}
 
 export function machineMethods(
   ownerOf: () => Owner,

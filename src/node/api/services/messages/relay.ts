@@ -36,7 +36,12 @@ import {
 } from '../../../replica/index.ts';
 import { factoryOf, nowMs, spaceOfName, Waits } from '../../../shared/index.ts';
 import type { Api } from '../../state/context.ts';
-import type { Recipient, Relay, WantedMessages } from '../../state/services/messages.ts';
+import {
+  type Recipient,
+  type Relay,
+  relaysOf,
+  type WantedMessages,
+} from '../../state/services/messages.ts';
 import {
   drainQueue,
   isRelayCurrent,
@@ -52,7 +57,7 @@ import { parseAsync, readOutboxPage } from './outbox.ts';
  */
 export function relayMessages(api: Api, partition: Partition): void {
   // Only a machine in this thread can tell at once that it has no unsent messages.
-  if (!api.relays.has(partition.id) && instanceOf(partition.machine)?.hasUnsent?.() === false)
+  if (!relaysOf(api).has(partition.id) && instanceOf(partition.machine)?.hasUnsent?.() === false)
     return;
   // Any other machine would treat the outbox request as a query of the application.
   assert(partition.versionState?.facts.hasName === true, 'only a service with a name has messages');
@@ -65,7 +70,8 @@ export function relayMessages(api: Api, partition: Partition): void {
  * and the partition has keys.
  */
 export function relayOf(api: Api, partition: Partition): Relay | undefined {
-  const { relays, replicas, cluster } = api;
+  const { replicas, cluster } = api;
+  const relays = relaysOf(api);
   const existing = relays.get(partition.id);
   if (existing !== undefined && isRelayCurrent(api, existing)) return existing;
   existing?.waits.fail(partitionMoved(partition.id));
@@ -104,7 +110,8 @@ export function relayOf(api: Api, partition: Partition): Relay | undefined {
 
 /** Called at every tick. */
 export function tickRelays(api: Api): void {
-  const { relays, node, settings } = api;
+  const { node, settings } = api;
+  const relays = relaysOf(api);
   if (relays.size === 0) return;
   for (const existing of [...relays.values()]) {
     const relay = isRelayCurrent(api, existing) ? existing : replaceRelay(api, existing);
@@ -128,8 +135,8 @@ function replaceRelay(api: Api, { partition }: Relay): Relay | undefined {
 }
 
 /** Whether any relay is making progress. Messages whose delivery keeps failing do not count. */
-export function isRelaying({ relays }: Api): boolean {
-  return [...relays.values()].some(
+export function isRelaying(api: Api): boolean {
+  return [...relaysOf(api).values()].some(
     ({ readState, recipients, delivered }) =>
       readState !== 'idle' ||
       delivered.length > 0 ||

@@ -7,6 +7,7 @@
 // leader, or a new partition map, begins with an empty relay.
 
 import type { SpanRange } from '../../../../base/hash-spans.ts';
+import { partOf } from '../../../../base/parts.ts';
 import type { PartitionMap } from '../../../../cluster/partition-map.ts';
 import type { Timestamp } from '../../../../ports/clock.ts';
 import type { PartitionId } from '../../../../ports/wal.ts';
@@ -14,6 +15,7 @@ import type { LogIndex, Term } from '../../../../raft/types.ts';
 import type { Delivered, Relayed } from '../../../../services/service/message-formats.ts';
 import type { Partition } from '../../../replica/index.ts';
 import type { Waits } from '../../../shared/index.ts';
+import type { Api } from '../context.ts';
 
 export interface Relay {
   readonly partition: Partition;
@@ -101,4 +103,13 @@ export interface SendingCommand {
   readonly key: string;
   readonly partitionId: PartitionId;
   readonly index: LogIndex;
+}
+
+/** The relays of a node, by their partitions. */
+export function relaysOf(api: Api): Map<PartitionId, Relay> {
+  return partOf(api, newRelays);
+}
+
+function newRelays(): Map<PartitionId, Relay> {
+  return new Map();
 }
