@@ -14,22 +14,26 @@ const mutators: ReadonlySet<string> = new Set(
 );
 /** How often a name is followed to the expression that it stands for. */
 const aliasDepthMax = 4;
+/** The folders beside `node` that get its contexts. They are checked as if they were layers. */
+const attachedFolder = /^\.\.\/(?=node-|whole-node)/;
 
 /**
  * Lists the writes to the state of another part.
  *
- * @param folder has the layers, and the `tsconfig.json` of the wiring
+ * @param folder has the layers and the wiring
+ * @param top the project that imports all that is checked
  */
-export function foreignWrites(folder: string): string[] {
+export function foreignWrites(folder: string, top: string = folder): string[] {
   const api = new API({ cwd: folder });
   try {
-    const configFile = path.join(folder, 'tsconfig.json');
+    const configFile = path.join(top, 'tsconfig.json');
     const project = api
       .createSnapshot({ openProjects: [configFile] })
       .getConfiguredProject(configFile);
     if (project === undefined) throw new Error(`${configFile} is not a project`);
     const { program, checker } = project;
-    const inside = (file: string): string => path.relative(folder, file).replaceAll(path.sep, '/');
+    const inside = (file: string): string =>
+      path.relative(folder, file).replaceAll(path.sep, '/').replace(attachedFolder, '');
     const found: string[] = [];
     for (const fileName of program.getSourceFileNames()) {
       const file = inside(fileName);
@@ -129,7 +133,8 @@ function declarationOf(checker: Checker, name: Node): NodeHandle | undefined {
 }
 
 if (import.meta.main) {
-  const found = foreignWrites(path.resolve(import.meta.dirname, '../src/node'));
-  for (const line of found) console.error(`src/node/${line}`);
+  const src = path.resolve(import.meta.dirname, '../src');
+  const found = foreignWrites(path.join(src, 'node'), path.join(src, 'whole-node'));
+  for (const line of found) console.error(line);
   process.exitCode = found.length === 0 ? 0 : 1;
 }

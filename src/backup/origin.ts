@@ -1,4 +1,4 @@
-// The interface through which a continuous backup reads the cluster. `node/api/backup` implements
+// The interface through which a continuous backup reads the cluster. `node-backup` implements
 // it on the shipper (the node that writes the backup). A base is a full copy of a partition, with
 // which a restore begins. A cut is a recovery point: a committed index for each partition.
 

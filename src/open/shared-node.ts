@@ -5,10 +5,10 @@
 import { resolve } from 'node:path';
 import { invalidArgument, invalidOption, isKommanderError } from '../base/errors.ts';
 import { settingsOf } from '../base/option-table.ts';
-import { sharedMachineKey } from '../node/api/services/calls/machine-copies.ts';
 import type { NodeHttp } from '../node/shared/api/http.ts';
 import type { KommanderNode } from '../node/shared/api/node.ts';
 import type { ServiceMethods } from '../node/shared/api/service.ts';
+import { sharedMachineKey } from '../node-services/calls/machine-copies.ts';
 import { type NodeSlot, slotFor } from './node-slots.ts';
 import { directoryOptionTable, ownStartOptions, type StartOptions } from './options.ts';
 

@@ -2,6 +2,10 @@
 // continuous backup, which lives as long as the node.
 
 import { waitAtMost } from '../base/wait-unless.ts';
+import type { Api } from '../node/api/index.ts';
+import { drainMsMax } from '../node/closing.ts';
+import type { Layers } from '../node/layers.ts';
+import { answerTopics, type Topic } from '../node/peers/index.ts';
 import {
   backupFacts,
   backupStatus,
@@ -11,19 +15,15 @@ import {
   lossTopic,
   progressTopic,
   tickBackup,
-} from '../node/api/backup/continuous.ts';
-import { retainLog } from '../node/api/backup/log-retention.ts';
-import { noteRepair, surveyDigestTopic, surveyTopic } from '../node/api/backup/member-survey.ts';
-import { silenceTopic } from '../node/api/backup/paused.ts';
-import { positionsTopic } from '../node/api/backup/positions.ts';
-import { memoryTopic } from '../node/api/backup/progress-exchange.ts';
-import { stoppedTopics } from '../node/api/backup/stopped-logs.ts';
-import { withBackupNeeds } from '../node/api/backup/versions.ts';
-import type { LoadedBackup } from '../node/api/state/backup.ts';
-import type { Api } from '../node/api/state/context.ts';
-import { drainMsMax } from '../node/closing.ts';
-import type { Layers } from '../node/layers.ts';
-import { answerTopics, type Topic } from '../node/peers/index.ts';
+} from '../node-backup/continuous.ts';
+import { retainLog } from '../node-backup/log-retention.ts';
+import { noteRepair, surveyDigestTopic, surveyTopic } from '../node-backup/member-survey.ts';
+import { silenceTopic } from '../node-backup/paused.ts';
+import { positionsTopic } from '../node-backup/positions.ts';
+import { memoryTopic } from '../node-backup/progress-exchange.ts';
+import type { LoadedBackup } from '../node-backup/state.ts';
+import { stoppedTopics } from '../node-backup/stopped-logs.ts';
+import { withBackupNeeds } from '../node-backup/versions.ts';
 
 const backupTopics: readonly Topic<unknown, unknown, Api>[] = [
   ...stoppedTopics,

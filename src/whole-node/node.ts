@@ -1,13 +1,13 @@
 // Puts a node together in this thread: the Raft node, with services and backups attached to it.
 // The public `openNode` is in `open/open.ts`.
 
-import { backUp } from '../node/api/backup/backup.ts';
-import { loadBackup } from '../node/api/backup/continuous.ts';
-import { serviceMethods } from '../node/api/services/methods.ts';
 import type { Layers } from '../node/layers.ts';
 import { raftNodeOf } from '../node/node.ts';
 import { type CoreTrace, checkedSettings, openRaftLayers } from '../node/opening.ts';
 import type { KommanderNode, NodeOptions } from '../node/shared/index.ts';
+import { backUp } from '../node-backup/backup.ts';
+import { loadBackup } from '../node-backup/continuous.ts';
+import { serviceMethods } from '../node-services/methods.ts';
 import { attachBackups } from './backups.ts';
 import { attachServices, ownerOf } from './services.ts';
 

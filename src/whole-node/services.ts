@@ -1,19 +1,18 @@
 // Attaches services to a node in this thread: it relays their messages, and gets their methods.
 
 import { isMerged } from '../cluster/partition-map.ts';
-import { awaitEntry } from '../node/api/feed/feed.ts';
-import { routeAt } from '../node/api/routing/route.ts';
-import { directOf } from '../node/api/services/calls/direct.ts';
-import { keysByMachine } from '../node/api/services/calls/machine-keys.ts';
-import type { Owner } from '../node/api/services/calls/typed-handles.ts';
-import { awaitMessages, messagesTopic } from '../node/api/services/messages/delivery-wait.ts';
-import { relayMessages, tickRelays } from '../node/api/services/messages/relay.ts';
+import { awaitEntry, routeAt } from '../node/api/index.ts';
 import { awaitMachinePartitions } from '../node/control/index.ts';
 import type { Layers } from '../node/layers.ts';
 import { answerTopics } from '../node/peers/index.ts';
 import { awaitSwitch, deliveredIndex, partitionOf } from '../node/replica/index.ts';
 import type { KommanderNode } from '../node/shared/index.ts';
 import { nameOfMachine } from '../node/shared/index.ts';
+import { directOf } from '../node-services/calls/direct.ts';
+import { keysByMachine } from '../node-services/calls/machine-keys.ts';
+import type { Owner } from '../node-services/calls/typed-handles.ts';
+import { awaitMessages, messagesTopic } from '../node-services/messages/delivery-wait.ts';
+import { relayMessages, tickRelays } from '../node-services/messages/relay.ts';
 
 /** Must be called before the node applies its log. */
 export function attachServices({ api, peers, lifecycle }: Layers): void {

@@ -3,9 +3,9 @@
 import { encryptedStore } from '../../src/backup/stores/encryption.ts';
 import { parseListing, refusalText } from '../../src/backup/stores/s3-answers.ts';
 import { timeOf, understoodText } from '../../src/backup/times.ts';
-import { decodeSurvey } from '../../src/node/api/backup/member-survey.ts';
-import { changedMeta, decodeRemembered } from '../../src/node/api/backup/memory-format.ts';
-import { noSummary } from '../../src/node/api/state/backup.ts';
+import { decodeSurvey } from '../../src/node-backup/member-survey.ts';
+import { changedMeta, decodeRemembered } from '../../src/node-backup/memory-format.ts';
+import { noSummary } from '../../src/node-backup/state.ts';
 import { memoryStore } from '../support/memory-store.ts';
 import { sampleMemory } from '../support/sample-backup.ts';
 import { type Decoder, decoderOf, textSample } from './decoder.ts';
@@ -54,7 +54,7 @@ export const backupStoreDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'backup-stored-survey',
-    covers: ['node/api/backup/member-survey.ts#decodeSurvey'],
+    covers: ['node-backup/member-survey.ts#decodeSurvey'],
     form: 'bytes',
     samples: [Uint8Array.of(1, 1, 1, 0x61, 1, 9, 5, 1, 1, 7)],
     decode: (bytes) => decodeSurvey(new Map([['backup-survey', bytes]])),
@@ -64,7 +64,7 @@ export const backupStoreDecoders: readonly Decoder[] = [
   }),
   decoderOf({
     name: 'backup-memory',
-    covers: ['node/api/backup/memory-format.ts#decodeRemembered'],
+    covers: ['node-backup/memory-format.ts#decodeRemembered'],
     form: 'bytes',
     samples: [...memory.values()],
     // Each sample is one value, so the input takes the place of the value that begins like it.

@@ -34,11 +34,9 @@ export const notFuzzed: Readonly<Record<string, string>> = {
     'reads runs of a record that has passed its checksum; the decoder of runs is fuzzed',
   'offline/backup/source.ts#decodeOrCorrupt': 'only gives an error its type',
   'node/shared/state-stream.ts#readAhead': 'copies the pieces of a snapshot without decoding them',
-  'node/api/services/messages/outbox.ts#readOutboxPage':
-    'not from bytes: it asks the local replica',
-  'node/api/services/calls/service-access.ts#parsedInTime': 'not from bytes: it limits a wait',
-  'node/api/services/calls/typed-handles.ts#decodeAnswer':
-    'gives chunks to `tableIn`, which is fuzzed',
+  'node-services/messages/outbox.ts#readOutboxPage': 'not from bytes: it asks the local replica',
+  'node-services/calls/service-access.ts#parsedInTime': 'not from bytes: it limits a wait',
+  'node-services/calls/typed-handles.ts#decodeAnswer': 'gives chunks to `tableIn`, which is fuzzed',
   'services/service/messages/receiver-input.ts#parseMessage':
     "not from bytes: it runs the application's schemas",
   'node/shared/apply-notes.ts#readNotes': 'reads files with the codec of `stops`',
@@ -46,7 +44,7 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'base/bytes.ts#readUint32': 'its callers check that the bytes are there, and are fuzzed',
   'cluster/system-state.ts#readmitted': 'not from bytes: what a readmission does to the state',
   'node/control/gossip/admissions.ts#readmitCommand': 'not from bytes: advice for operators',
-  'node/api/services/events/subscription.ts#readPage':
+  'node-services/events/subscription.ts#readPage':
     'asks a partition; the codec of the answer is fuzzed',
   'server/keys/leases/calls.ts#readLease': 'asks a partition; the codec of the answer is fuzzed',
   'node/shared/telemetry/probes.ts#readProbe': 'not from bytes: it counts a read',
@@ -73,9 +71,9 @@ export const notFuzzed: Readonly<Record<string, string>> = {
   'testing/simulation/clients/ways.ts#readBy': 'not from bytes: a read of a simulated client',
   'transport/rest/streams.ts#readWholeBody':
     'counts bytes and gives them on as they are; src/transport/inbound/hostile-peers.test.ts',
-  'node/api/services/messages/outbox.ts#parseAsync': 'not from bytes: it asks a query',
-  'node/api/services/messages/relay.ts#readOutbox': 'not from bytes: it asks a query',
-  'node/api/services/calls/service-access.ts#parsedInput': 'not from bytes: it runs a schema',
+  'node-services/messages/outbox.ts#parseAsync': 'not from bytes: it asks a query',
+  'node-services/messages/relay.ts#readOutbox': 'not from bytes: it asks a query',
+  'node-services/calls/service-access.ts#parsedInput': 'not from bytes: it runs a schema',
   'http/services/validation-budget.ts#parsedWithinBudget': 'not from bytes: it runs a schema',
   'services/commands/schema.ts#parsed': 'not from bytes: it runs a schema of the application',
   'wal/engine/damage.ts#decodeOrThrowCorrupt':

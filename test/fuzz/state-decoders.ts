@@ -1,7 +1,7 @@
 // The decoders of typed machines: commands, states, outcomes and outlines.
 
 import { uniformSpans } from '../../src/base/hash-spans.ts';
-import { formatCursor, parseCursor } from '../../src/node/api/services/events/cursor.ts';
+import { formatCursor, parseCursor } from '../../src/node-services/events/cursor.ts';
 import type { Call } from '../../src/services/call.ts';
 import { failureOf, outcomeCodec } from '../../src/services/commands/outcome.ts';
 import { jsonCodec } from '../../src/services/data/json-codec.ts';
@@ -142,7 +142,7 @@ export const typedDecoders: readonly Decoder[] = [
   decoderOf({
     ...facts,
     name: 'subscription-cursor',
-    covers: ['node/api/services/events/cursor.ts#parseCursor', 'base/hash-spans.ts#readSpans'],
+    covers: ['node-services/events/cursor.ts#parseCursor', 'base/hash-spans.ts#readSpans'],
     form: 'bytes',
     samples: [
       Buffer.from(

@@ -80,11 +80,12 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'ports',
     'time',
     'services',
-    'backup',
     'wal/directory/private-files',
     'wal/directory/store-lock',
   ],
-  'whole-node': ['base', 'cluster', 'node'],
+  'node-services': ['base', 'raft/types', 'cluster', 'ports', 'services', 'node'],
+  'node-backup': ['base', 'raft', 'cluster', 'ports', 'time', 'backup', 'node'],
+  'whole-node': ['base', 'cluster', 'node', 'node-services', 'node-backup'],
   'worker-thread': [
     'base',
     'services',
@@ -93,6 +94,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'ports',
     'time',
     'node',
+    'node-services',
     'whole-node',
   ],
   http: [
@@ -104,6 +106,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'services',
     'net/index',
     'node',
+    'node-services',
     'transport/network-transport',
     'client/protocol/',
     'backup/loaded',
@@ -117,6 +120,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'transport',
     'discovery',
     'node',
+    'node-services/calls/machine-copies',
     'whole-node',
     'worker-thread',
     'http/option',
@@ -221,6 +225,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'transport',
     'discovery',
     'node',
+    'node-services',
     'whole-node',
     'offline',
     'recipes',
@@ -256,7 +261,7 @@ test('ARCHITECTURE.md puts every folder into the Raft library, on it, or among t
 
 test('the Raft library imports no more of services and backups than it did', () => {
   const ofServices =
-    /^src\/(?:node\/(?:api|replica)\/(?:state\/)?)?(?:services|service-versions|build-gate|backup)[/.]/;
+    /^src\/(?:node-|node\/replica\/(?:state\/)?)?(?:services|service-versions|build-gate|backup)[/.]/;
   const library = listedAfter('### The Raft library');
   const found = code
     .filter((file) => library.includes(folderOf(file)) && !ofServices.test(file.path))
@@ -340,7 +345,9 @@ test('only the server, its dashboard, the recipes and the workflows import index
 test('within a node, a layer is imported only through its index.ts', () => {
   const layerOf = (file: string): string | undefined => /^src\/node\/\w+\//.exec(file)?.[0];
   const offenders = code
-    .filter((file) => folderOf(file) === 'node')
+    .filter((file) =>
+      ['node', 'node-services', 'node-backup', 'whole-node'].includes(folderOf(file)),
+    )
     .flatMap((file) =>
       importsOf(file).filter(({ target }) => {
         const imported = resolveImport(file, target);
@@ -383,9 +390,9 @@ test('only the core derives one Raft message from another', () => {
   expectNone(offenders);
 });
 
-test('messages are built on routing, and a service on its instance', () => {
-  const parts = ['services/events', 'services/messages', 'services/calls', 'routing', 'sessions'];
-  expectNone(upwardImports('src/node/api', [...parts, 'state']));
+test('messages are built on calls, and a service on its instance', () => {
+  expectNone(upwardImports('src/node-services', ['events', 'messages', 'calls', 'state.ts']));
+  expectNone(upwardImports('src/node/api', ['routing', 'sessions', 'state']));
   expectNone(upwardImports('src/services', ['validation.ts', 'service', 'instance.ts', 'call.ts']));
   const order = ['apply-entry.ts', 'messages', 'context.ts', 'consumers.ts', 'header.ts'];
   expectNone(upwardImports('src/services/service', order));
@@ -422,14 +429,10 @@ function mayImport(file: SourceFile, target: string): boolean {
   return from === to || names.some((name) => allowed.includes(name));
 }
 
-/**
- * The file or folder directly in `folder` that a path belongs to. Each folder in a layer's
- * `services` counts as one of the layer.
- */
+/** The file or folder directly in `folder` that a path belongs to. */
 function partIn(folder: string, file: string): string | undefined {
   if (!file.startsWith(`${folder}/`)) return undefined;
-  const part = folder.endsWith('/api') ? /^(?:services\/)?[^/]+/ : /^[^/]+/;
-  return part.exec(file.slice(folder.length + 1))?.[0];
+  return file.slice(folder.length + 1).split('/')[0];
 }
 
 /** The imports by which a part of `folder` reaches one that stands before it in `order`. */

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { encode } from '../../src/base/codec.ts';
 import { type CommandContext, command, defineMachine } from '../../src/index.ts';
-import { failedMessageOf } from '../../src/node/api/services/messages/failed.ts';
+import { failedMessageOf } from '../../src/node-services/messages/failed.ts';
 import {
   type LeaderStep,
   serviceStepCodec,

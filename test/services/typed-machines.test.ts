@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { utf8Text } from '../../src/base/bytes.ts';
 import { defineMachine, KommanderError, type StateMachine } from '../../src/index.ts';
-import { typedPartition } from '../../src/node/api/services/calls/typed-handles.ts';
+import { typedPartition } from '../../src/node-services/calls/typed-handles.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
 import { codeOf, type NodeCluster, nodeCluster, text } from '../support/node-cluster.ts';
 

@@ -2,7 +2,7 @@
 
 import type { BackupRecord, Layout } from '../../src/backup/format.ts';
 import { genesisState } from '../../src/cluster/system-state.ts';
-import type { Remembered } from '../../src/node/api/state/backup.ts';
+import type { Remembered } from '../../src/node-backup/state.ts';
 
 const position = { index: 9, term: 2, timestamp: 77, gaps: [{ afterIndex: 3, throughIndex: 5 }] };
 const base = { ...position, rangeVersion: 4, machineVersion: 6, pieceCount: 1, byteLength: 8 };

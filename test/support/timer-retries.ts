@@ -1,12 +1,12 @@
 // Retries all failed timers as the route does, for nodes without a port.
 
 import type { KommanderNode } from '../../src/index.ts';
-import { accessOf } from '../../src/node/api/services/calls/service-handles.ts';
-import { Journals } from '../../src/node/api/services/events/journals.ts';
+import { accessOf } from '../../src/node-services/calls/service-handles.ts';
+import { Journals } from '../../src/node-services/events/journals.ts';
 import {
   type RetriedTimers,
   retryOldestTimers,
-} from '../../src/node/api/services/events/timer-retries.ts';
+} from '../../src/node-services/events/timer-retries.ts';
 
 /** @returns the count of each step */
 export async function retryAllTimers(

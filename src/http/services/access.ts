@@ -6,14 +6,14 @@ import { invalidArgument, KommanderError } from '../../base/errors.ts';
 import { shownJson } from '../../base/shown-json.ts';
 import { isThenable } from '../../base/thenables.ts';
 import { stackOf } from '../../base/thrown.ts';
-import { CallTime } from '../../node/api/services/calls/call-time.ts';
+import { CallTime } from '../../node-services/calls/call-time.ts';
 import {
   type Method,
   methodsOf,
   type ServiceAccess,
   validKey,
-} from '../../node/api/services/calls/service-access.ts';
-import { accessOf } from '../../node/api/services/calls/service-handles.ts';
+} from '../../node-services/calls/service-access.ts';
+import { accessOf } from '../../node-services/calls/service-handles.ts';
 import type { Parsed } from '../../services/commands/schema.ts';
 import type { AnyDefinition, PublicCall } from '../../services/definition.ts';
 import type { Caller } from '../caller.ts';

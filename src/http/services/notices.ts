@@ -11,7 +11,7 @@ import { isJson } from '../../base/json-flaws.ts';
 import { escapeControlCharacters } from '../../base/shown-json.ts';
 import { type Notice, type StreamSource, streamLimits } from '../../client/protocol/streams.ts';
 import { packValue } from '../../client/protocol/values.ts';
-import { type SharedAnswer, valueIn } from '../../node/api/services/events/live.ts';
+import { type SharedAnswer, valueIn } from '../../node-services/events/live.ts';
 import { answerText, queryFailed } from './admitted-call.ts';
 import { plainJson } from './plain.ts';
 import type { EventChunks } from './stream.ts';

@@ -5,7 +5,7 @@
 import { escapeControlCharacters } from '../../base/shown-json.ts';
 import { consistencies } from '../../client/protocol/batch.ts';
 import { type HttpAnswer, parseQuery } from '../../net/index.ts';
-import type { Method } from '../../node/api/services/calls/service-access.ts';
+import type { Method } from '../../node-services/calls/service-access.ts';
 import { reasonOf } from '../../services/commands/thrown.ts';
 import type { HttpContext } from '../group.ts';
 import { needsFullAccess, type ServedServices } from './access.ts';

@@ -5,7 +5,7 @@
 import { isKommanderError, KommanderError } from '../../base/errors.ts';
 import { errorFields } from '../../base/http-errors.ts';
 import { escapeControlCharacters } from '../../base/shown-json.ts';
-import { versionAt } from '../../node/api/services/calls/encoded-queries.ts';
+import { versionAt } from '../../node-services/calls/encoded-queries.ts';
 import type { Timer } from '../../ports/clock.ts';
 import { isQueryError } from '../../services/service/query-errors.ts';
 import type { AuthorizedCall, ServedServices } from './access.ts';

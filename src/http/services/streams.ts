@@ -26,8 +26,8 @@ import {
   parseQuery,
   percentDecoded,
 } from '../../net/index.ts';
-import { type SharedAnswer, sharedAnswersOf } from '../../node/api/services/events/live.ts';
-import type { InnerOptions } from '../../node/api/services/events/subscribe-options.ts';
+import { type SharedAnswer, sharedAnswersOf } from '../../node-services/events/live.ts';
+import type { InnerOptions } from '../../node-services/events/subscribe-options.ts';
 import { reasonOf } from '../../services/commands/thrown.ts';
 import { beginnings } from '../../services/service/pages.ts';
 import { isQueryError } from '../../services/service/query-errors.ts';

@@ -6,7 +6,7 @@
 
 import { KommanderError } from '../../base/errors.ts';
 import { isThenable } from '../../base/thenables.ts';
-import { parsedInput } from '../../node/api/services/calls/service-access.ts';
+import { parsedInput } from '../../node-services/calls/service-access.ts';
 import { collectNow } from '../../ports/collections.ts';
 import { heapUse, ownHeapLimit } from '../../ports/process-limits.ts';
 import type { Parsed } from '../../services/commands/schema.ts';

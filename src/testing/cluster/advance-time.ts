@@ -2,9 +2,9 @@
 // nodes run whenever a timer of a service is due, so that timers can set further timers.
 
 import { invalidArgument } from '../../base/errors.ts';
-import { isRelaying } from '../../node/api/services/messages/relay.ts';
 import type { Layers } from '../../node/layers.ts';
 import { excuseLateness } from '../../node/ticker.ts';
+import { isRelaying } from '../../node-services/messages/relay.ts';
 import { Role } from '../../raft/types.ts';
 import type { PacedTime } from './paced-time.ts';
 

@@ -3,13 +3,13 @@
 
 import { invalidArgument, invalidOption, KommanderError } from '../../base/errors.ts';
 import { settingsOf } from '../../base/option-table.ts';
-import { isRelaying } from '../../node/api/services/messages/relay.ts';
 import { machinesAwaitingPartitions } from '../../node/control/index.ts';
 import type { Layers } from '../../node/layers.ts';
 import type { KommanderNode } from '../../node/shared/api/node.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
 import { keptBuildsKey } from '../../node/shared/frozen-machines.ts';
 import { ownNodeOptions } from '../../node/shared/own-options.ts';
+import { isRelaying } from '../../node-services/messages/relay.ts';
 import type { Endpoint, NodeId } from '../../ports/transport.ts';
 import type { PartitionId, Wal } from '../../ports/wal.ts';
 import { type MemoryNetwork, memoryNetwork } from '../../transport/memory.ts';

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { recordLimits } from '../../../src/backup/records.ts';
 import { KommanderError } from '../../../src/base/errors.ts';
 import type { BackupOptions } from '../../../src/index.ts';
-import { memoryLimits } from '../../../src/node/api/backup/memory.ts';
+import { memoryLimits } from '../../../src/node-backup/memory.ts';
 import { checkBackup, listBackup } from '../../../src/offline/backup/restorable-times.ts';
 import { restoreBackup } from '../../../src/offline/backup/restore.ts';
 import { systemClock } from '../../../src/time/system-clock.ts';

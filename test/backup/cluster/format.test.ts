@@ -16,8 +16,8 @@ import {
 import { getObject, type Objects, putObject } from '../../../src/backup/objects.ts';
 import { nextCutTimeMs, spanAt, spansWithCut } from '../../../src/backup/spans.ts';
 import { encode } from '../../../src/base/codec.ts';
-import { changedMeta, decodeRemembered } from '../../../src/node/api/backup/memory-format.ts';
-import { noSummary } from '../../../src/node/api/state/backup.ts';
+import { changedMeta, decodeRemembered } from '../../../src/node-backup/memory-format.ts';
+import { noSummary } from '../../../src/node-backup/state.ts';
 import { virtualClock } from '../../../src/testing/virtual-clock.ts';
 import { memoryStore } from '../../support/memory-store.ts';
 import { sampleLayout, sampleMemory, sampleRecord } from '../../support/sample-backup.ts';

@@ -5,8 +5,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { recordLimits } from '../../../src/backup/records.ts';
-import { memoryLimits } from '../../../src/node/api/backup/memory.ts';
-import { answerLimits } from '../../../src/node/api/backup/progress-exchange.ts';
+import { memoryLimits } from '../../../src/node-backup/memory.ts';
+import { answerLimits } from '../../../src/node-backup/progress-exchange.ts';
 import { checkBackup, listBackup } from '../../../src/offline/backup/restorable-times.ts';
 import { opened, write } from '../../support/backups.ts';
 import {

@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { shipperMemory } from '../../../src/node/api/backup/progress-exchange.ts';
 import { handleCallResponse } from '../../../src/node/peers/calls.ts';
 import { givenUpChanges } from '../../../src/node/replica/skips/decisions.ts';
+import { shipperMemory } from '../../../src/node-backup/progress-exchange.ts';
 import { Role } from '../../../src/raft/types.ts';
 import { connect, layersOf } from '../../support/layers.ts';
 

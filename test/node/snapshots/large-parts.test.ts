@@ -2,8 +2,8 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { turnBytesMax } from '../../../src/node/api/backup/backup.ts';
 import { sliceBytesMin } from '../../../src/node/replica/sessions/table-format.ts';
+import { turnBytesMax } from '../../../src/node-backup/backup.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import { opened, write } from '../../support/backups.ts';
 

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { sleep } from '../../../src/base/sleep.ts';
-import { handOverLimits } from '../../../src/node/api/services/events/closing.ts';
+import { handOverLimits } from '../../../src/node-services/events/closing.ts';
 import { follow } from '../../support/counters.ts';
 import { codeOf, electionMs } from '../../support/node-cluster.ts';
 import { outbox } from '../../support/outbox.ts';

@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { firstItemCallsMin } from '../../../src/node/api/services/calls/handler-calls.ts';
+import { firstItemCallsMin } from '../../../src/node-services/calls/handler-calls.ts';
 import { handlersFactor } from '../../../src/services/service/journal.ts';
 import { follow } from '../../support/counters.ts';
 import { codeOf } from '../../support/node-cluster.ts';

@@ -4,8 +4,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate } from 'node:timers/promises';
 import type { SubscribeOptions } from '../../../src/index.ts';
-import { Journals } from '../../../src/node/api/services/events/journals.ts';
-import { pagesPerTurnMax } from '../../../src/node/api/services/events/live-records.ts';
+import { Journals } from '../../../src/node-services/events/journals.ts';
+import { pagesPerTurnMax } from '../../../src/node-services/events/live-records.ts';
 import { JournalList } from '../../../src/services/memory/journal-list.ts';
 import { counted, countersOf, follow, keys, opened, tally } from '../../support/counters.ts';
 

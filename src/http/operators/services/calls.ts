@@ -12,9 +12,9 @@ import {
 import { shownJson } from '../../../base/shown-json.ts';
 import { callBytesMax } from '../../../client/protocol/services.ts';
 import type { HttpAnswer } from '../../../net/index.ts';
-import { commandCaller } from '../../../node/api/services/calls/commands.ts';
-import { countedQuery } from '../../../node/api/services/calls/queries.ts';
-import { methodsOf } from '../../../node/api/services/calls/service-access.ts';
+import { commandCaller } from '../../../node-services/calls/commands.ts';
+import { countedQuery } from '../../../node-services/calls/queries.ts';
+import { methodsOf } from '../../../node-services/calls/service-access.ts';
 import { isKey, keyLengthMax } from '../../../services/service/formats.ts';
 import { valueCall } from '../../../services/service/state-values.ts';
 import { storageOf } from '../../../services/service/store.ts';

@@ -4,12 +4,12 @@
 
 import * as v from 'valibot';
 import type { HttpAnswer } from '../../../net/index.ts';
-import { Journals } from '../../../node/api/services/events/journals.ts';
+import type { FailedMessage } from '../../../node/shared/api/events.ts';
+import { Journals } from '../../../node-services/events/journals.ts';
 import {
   type RetriedTimers,
   retryOldestTimers,
-} from '../../../node/api/services/events/timer-retries.ts';
-import type { FailedMessage } from '../../../node/shared/api/events.ts';
+} from '../../../node-services/events/timer-retries.ts';
 import type { AnyDefinition } from '../../../services/definition.ts';
 import { keyLengthMax } from '../../../services/service/formats.ts';
 import type { HttpContext, Served } from '../../group.ts';

@@ -3,11 +3,11 @@
 
 import { invalidArgument, KommanderError } from '../../../base/errors.ts';
 import { shownJson } from '../../../base/shown-json.ts';
-import { sendEncodedQuery } from '../../../node/api/services/calls/encoded-queries.ts';
-import type { ServiceAccess } from '../../../node/api/services/calls/service-access.ts';
-import { accessOf } from '../../../node/api/services/calls/service-handles.ts';
 import type { ReadOptions } from '../../../node/shared/api/calls.ts';
 import type { Route } from '../../../node/shared/api/routing.ts';
+import { sendEncodedQuery } from '../../../node-services/calls/encoded-queries.ts';
+import type { ServiceAccess } from '../../../node-services/calls/service-access.ts';
+import { accessOf } from '../../../node-services/calls/service-handles.ts';
 import type { AnyDefinition } from '../../../services/definition.ts';
 import type { Served } from '../../group.ts';
 

@@ -10,10 +10,10 @@ import { invalidArgument, isKommanderError, KommanderError } from '../../../base
 import { onAbort } from '../../../base/on-abort.ts';
 import { listed, sizeText } from '../../../base/wording.ts';
 import { type HttpAnswer, jsonAnswer } from '../../../net/index.ts';
-import { versionAt } from '../../../node/api/services/calls/encoded-queries.ts';
-import type { MachineRange } from '../../../node/api/services/calls/machine-keys.ts';
-import type { ServiceAccess } from '../../../node/api/services/calls/service-access.ts';
 import { aborted } from '../../../node/shared/wait.ts';
+import { versionAt } from '../../../node-services/calls/encoded-queries.ts';
+import type { MachineRange } from '../../../node-services/calls/machine-keys.ts';
+import type { ServiceAccess } from '../../../node-services/calls/service-access.ts';
 import { storageOf } from '../../../services/service/store.ts';
 import {
   type ChangePlan,

@@ -48,9 +48,9 @@ export interface Api extends Shared {
   readonly autoRebuilds: Map<PartitionId, RebuildState>;
   /** The state of services and backups, which are attached from above. */
   readonly parts: Parts;
-  /** Undefined without the option `backup`. */
+  /** Undefined without the option `backup`. @owner whole-node */
   continuousBackup: ContinuousBackup | undefined;
-  /** As that of `ReplicaOwner`. Undefined on a node without the methods of services. */
+  /** As that of `ReplicaOwner`; undefined if no services are attached. @owner whole-node */
   onServiceApplied: ((partition: Partition) => void) | undefined;
 }
 

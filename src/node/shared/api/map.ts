@@ -135,7 +135,7 @@ export interface PartitionMethods {
 }
 
 /**
- * Splits and merges by ids. `api/services/calls/machine-methods.ts` adds the forms with a machine.
+ * Splits and merges by ids. `node-services/calls/machine-methods.ts` adds the forms with a machine.
  */
 export interface ChangesById {
   readonly splitPartition: (id: PartitionId, options?: SplitOptions) => Promise<PartitionChange>;

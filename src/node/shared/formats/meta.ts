@@ -80,7 +80,7 @@ export const metaKeys = {
   doubts: 'doubts',
   /** The suspected divergences that no comparison has decided yet, in the same form. */
   openDoubts: 'open-doubts',
-  /** What the cluster remembers of its continuous backup (`api/backup/memory-format.ts`). */
+  /** What the cluster remembers of its continuous backup (`node-backup/memory-format.ts`). */
   backup: 'backup',
   /**
    * The recovery points that the backup lacks, in pages whose numbers follow this key, and their
@@ -88,9 +88,9 @@ export const metaKeys = {
    */
   backupCuts: 'backup-cuts',
   backupMaps: 'backup-maps',
-  /** The members' retention periods, and the repairs of states (`api/backup/member-survey.ts`). */
+  /** The members' retention periods, and the repairs of states (`node-backup/member-survey.ts`). */
   backupSurvey: 'backup-survey',
-  /** Where the backup ends the partitions of absent services (`api/backup/known-ends.ts`). */
+  /** Where the backup ends the partitions of absent services (`node-backup/known-ends.ts`). */
   stoppedEnds: 'stopped-ends',
   /** The level of release that all members are known to have (`peers/releases.ts`). */
   clusterLevel: 'cluster-level',

@@ -5,12 +5,12 @@
 import type { Objects } from '../../../../src/backup/objects.ts';
 import { must } from '../../../../src/base/assert.ts';
 import { utf8Bytes, utf8Text } from '../../../../src/base/bytes.ts';
-import { positionsTopic } from '../../../../src/node/api/backup/positions.ts';
 import { rangeStepIn } from '../../../../src/node/replica/range-versions.ts';
 import {
   sessionEntryIn,
   visitCommands,
 } from '../../../../src/node/shared/formats/session-entries.ts';
+import { positionsTopic } from '../../../../src/node-backup/positions.ts';
 import { checkedContents, type RestoreSource } from '../../../../src/offline/backup/source.ts';
 import {
   type KeyValueMachine,
