@@ -35,10 +35,6 @@ export interface Agenda {
   readonly _rowBytes?: number | undefined;
   /** Only a state in SQLite reports this: the memory that its node can give to one statement. */
   readonly _statementBytesMax?: number;
-  /** Only a service of the application reports this: whether it keeps the timers that throw. */
-  readonly _keepsFailedTimers?: boolean;
-  /** Likewise, whether they keep their order. `wanted`: not yet, and some have failed. */
-  readonly _ordersFailedTimers?: boolean | 'wanted';
   /**
    * Only a state in memory reports this: the paths of fields that `initial` has and its last
    * snapshot lacked, if the deployed code can still change that `initial`.
@@ -62,8 +58,10 @@ export interface Agenda {
   readonly hasHealth?: boolean;
   /** Only a service of `defineMachine` with a name has it, and may have messages to relay. */
   readonly hasName?: boolean;
-  /** Marks the built-in workflow service. */
-  readonly isWorkflows?: boolean;
+  /** Whether the code comes with the release, although the machine is not `isBuiltIn`. */
+  readonly _comesWithRelease?: boolean;
+  /** The newest version that the last release has of it. The next needs `workflowRoom`. */
+  readonly _formerVersion?: number;
   /**
    * When the first timer is due, in milliseconds since 1970; 0 if the log's time has reached it.
    */
@@ -73,27 +71,18 @@ export interface Agenda {
    * state learns of the correction only from a new entry.
    */
   readonly correctedBeforeMs: number;
-  /** Only a service of `defineMachine` has it, if it may have events. */
-  readonly journal?: JournalStage;
-  /** Only a service of `defineMachine` has it, while its leader should append the step `sweep`. */
-  readonly _isSweepWanted?: boolean;
-  /** Likewise, once it has applied the step `guard`. */
-  readonly _guardsConsumers?: boolean;
-  /** Likewise, while its leader should append that step. */
-  readonly _isGuardWanted?: boolean;
+  /** The steps that the leader should append, in this order, as soon as the cluster allows it. */
+  readonly _dueSteps?: readonly DueKind[];
+  /** The steps that change its rules, as far as it has applied them or entries will need them. */
+  readonly _rules?: { readonly [Kind in RuleKind]?: RuleStage | undefined };
   /** Only a state in memory that can be split has it, if `initial` has entries or once had. */
   readonly _hasInitialEntries?: boolean;
-  /** Likewise, once it has applied the step `confine`. */
-  readonly _isConfined?: boolean;
-  /**
-   * Only a service of the application has it. `wanted`: it needs the step `transact`. `later`: its
-   * version is plain, and so takes no steps, but a later one needs this one.
-   */
-  readonly _transactions?: 'inUse' | 'wanted' | 'later' | undefined;
-  /** Only the workflows report this: the bytes that they can drop for a full memory, by rank. */
-  readonly _sheddableBytes?: readonly number[];
-  /** Only the workflows report this, from their version 7 on. */
-  readonly _room?: RoomFacts;
+  /** Only a service that keeps its data within the nodes' memory by itself reports this. */
+  readonly _memory?: {
+    /** The bytes that it can drop for a full memory, by rank. */
+    readonly sheddableBytes: readonly number[] | undefined;
+    readonly room: RoomFacts | undefined;
+  };
   /** Only the library's machines report this, while there are later versions than the state's. */
   readonly _migrations?: {
     /** For each of those versions, in ascending order. */
@@ -131,12 +120,17 @@ export interface RoomFacts {
  */
 export type MigrationKind = 'none' | 'concurrent' | 'blocking';
 
+/** A step that a service may ask for. `fire` is then appended even if no timer is due. */
+export type DueKind = 'guard' | 'journal' | 'sweep' | 'fire';
+
+/** A step that changes, for good, the rules by which a service applies later entries. */
+type RuleKind = 'journal' | 'orderFailedTimers' | 'guard' | 'confine' | 'transact';
+
 /**
- * The stages of a journal (the events that a partition keeps for subscribers). `earlier`: it
- * has had no step `journal`, and follows the first rules. `wanted`: it still does, and the leader
- * should upgrade it. `upgraded`: it follows the current rules.
+ * `lacking`: the leader appends the step before the first entry that needs its rules. `later`: the
+ * present version takes no steps, but a later one needs this one.
  */
-export type JournalStage = 'earlier' | 'wanted' | 'upgraded';
+export type RuleStage = 'applied' | 'lacking' | 'later';
 
 /** An entry that the leader appends to a service's log by itself, without a call of a command. */
 export type ServiceStep =
@@ -169,7 +163,7 @@ export type LeaderStep =
    * version begins as by `journal`. 0.12.0 stops at this step.
    */
   | ({ readonly kind: 'transact' } & Beginning)
-  /** Drops half of the data of this rank in `_sheddableBytes`, within `sheddingMs`. */
+  /** Drops half of the data of this rank in `sheddableBytes`, within `sheddingMs`. */
   | { readonly kind: 'shed'; readonly rank: number }
   /** Tells a partition of the workflows its room. 0.12.0 stops at this step. */
   | ({ readonly kind: 'room' } & Room)

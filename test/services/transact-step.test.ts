@@ -154,9 +154,9 @@ test('a node without a replica knows that too (slow)', async () => {
 });
 
 test('every service of an application gets the step, unless it has only apply', async () => {
-  const stageOf = async (service: Factory) => (await service().agenda?.())?._transactions;
+  const stageOf = async (service: Factory) => (await service().agenda?.())?._rules?.transact;
   for (const service of [counts, withKeys, withoutKeys, withCodec])
-    assert.equal(await stageOf(service), 'wanted');
+    assert.equal(await stageOf(service), 'lacking');
   for (const service of [plain, recipeMachine, workflowMachine])
     assert.equal(await stageOf(service as Factory), undefined);
 });
@@ -374,7 +374,7 @@ for (const [store, service] of Object.entries({ memory: counts, SQLite: withKeys
       return machine;
     }
     const has = async (machine: Required<StateMachine>) =>
-      (await machine.agenda())._transactions === 'inUse';
+      (await machine.agenda())._rules?.transact === 'applied';
     const dataOf = async (pieces: ReturnType<Required<StateMachine>['snapshot']>) =>
       snapshotDataOf(await bytesOfSnapshot(await pieces));
 
@@ -398,6 +398,6 @@ test('a replica with the code of a first version with apply begins as its leader
   const machine = defineMachine({ version: 2, previous: plain, initial, commands })();
   const place = { partitionId: 1, index: 1, term: 1, timestamp: 0, restored: false };
   await machine.apply([{ ...place, ...stepEntry({ kind: 'transact', version: 2, secret }) }]);
-  const { version, _transactions } = (await machine.agenda?.()) ?? {};
-  assert.deepEqual([version, _transactions], [2, 'inUse']);
+  const { version, _rules } = (await machine.agenda?.()) ?? {};
+  assert.deepEqual([version, _rules?.transact], [2, 'applied']);
 });

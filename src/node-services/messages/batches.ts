@@ -265,8 +265,9 @@ function isAwaitedByRuns(
   return isWorkflows(receiver) && [...queue].some(({ refusal }) => refusal !== undefined);
 }
 
+/** The workflows are the only service that keeps its data within the memory by itself. */
 function isWorkflows({ versionState }: Relay['partition']): boolean {
-  return versionState?.facts.isWorkflows === true;
+  return versionState?.facts._memory !== undefined;
 }
 
 /**

@@ -1,22 +1,22 @@
 // Computes a replica's agenda: what it reports to its node about its versions, its next timer and
-// its journal (the stored events, refusals and unsent messages). From the agenda, the leader knows
-// when to append an entry that fires timers or migrates the state. `header` is the partition's
-// replicated metadata.
+// the steps that are due. From the agenda, the leader knows when to append an entry that fires
+// timers or migrates the state. `header` is the partition's replicated metadata.
 
 import { correctedBeforeMs, stampMsFor } from '../../base/log-time.ts';
-import type { Agenda, JournalStage } from '../../ports/service-steps.ts';
+import type { Agenda } from '../../ports/service-steps.ts';
 import type { Replica } from './apply-entry.ts';
 import { latestCodeIds } from './code-ids.ts';
-import { isOfLibrary, workflowsKey } from './commands.ts';
-import { isGuardWanted } from './consumers.ts';
-import { isCrowdedByRefusals } from './earlier/journal-upgrade.ts';
-import { blockingConsumerOf, isSweepWanted, journalBoundsOf } from './journal.ts';
-import { isJournalUpgraded } from './journal-watermarks.ts';
+import { workflowsKey } from './commands.ts';
+import { dueStepsOf, rulesOf } from './due-steps.ts';
+import { blockingConsumerOf } from './journal.ts';
 import { isBlockedByOutbox } from './messages/outgoing-messages.ts';
 import { roomFactsOf } from './room.ts';
 import { sheddableBytesOf } from './shedding.ts';
 import { canSplit } from './store.ts';
 import { findVersion, type Version, type Versions, versionsBetween } from './versions.ts';
+
+/** The version of the workflows that 0.12.0 has. */
+const formerWorkflowsVersion = 6;
 
 export function agendaOf(replica: Replica): Agenda {
   const { versions, store } = replica;
@@ -33,9 +33,8 @@ export function agendaOf(replica: Replica): Agenda {
     nextTimer &&
     (blockingConsumerOf(store, version) || isBlockedByOutbox(store, version, nextTimer.command));
   const dueMs = isTimerBlocked ? undefined : nextTimer?.dueMs;
-  const sheddableBytes = currentVersion && sheddableBytesOf(store, currentVersion);
-  const room = currentVersion && roomFactsOf(store, currentVersion);
-  const transactions = transactionStage(replica, currentVersion ?? newest);
+  const rules = rulesOf(replica, version, currentVersion ?? newest);
+  const dueSteps = dueStepsOf(replica, version, rules);
   const { lacked } = replica;
   // Nobody can take a field out of a frozen version that a later one has replaced.
   const isReplaced = newest.definition._code !== undefined && header.version !== newest.number;
@@ -58,37 +57,22 @@ export function agendaOf(replica: Replica): Agenda {
     isBuiltIn: versions.newest.definition.builtIn === true,
     ...(versions.newest.definition.health && { hasHealth: true }),
     ...(versions.newest.definition.name !== undefined && { hasName: true }),
-    ...(workflowsKey in versions.newest.definition && { isWorkflows: true }),
-    ...(!definition.builtIn &&
-      !(workflowsKey in newest.definition) && {
-        _keepsFailedTimers: header.keepsFailedTimers === true,
-        _ordersFailedTimers: header.ordersFailedTimers ?? (hasFailedTimers(replica) && 'wanted'),
-      }),
+    ...(workflowsKey in newest.definition && {
+      _comesWithRelease: true,
+      _formerVersion: formerWorkflowsVersion,
+      _memory: {
+        sheddableBytes: currentVersion && sheddableBytesOf(store, currentVersion),
+        room: currentVersion && roomFactsOf(store, currentVersion),
+      },
+    }),
     dueMs: dueMs && stampMsFor(header, dueMs),
     correctedBeforeMs: correctedBeforeMs(header),
-    ...(!version.isPlain && !definition.builtIn && { journal: journalStage(replica, version) }),
-    ...(!definition.builtIn && isSweepWanted(store, version) && { _isSweepWanted: true }),
-    ...(header.guardsConsumers && { _guardsConsumers: true }),
-    ...(isGuardWanted(header) && { _isGuardWanted: true }),
+    ...(dueSteps.length > 0 && { _dueSteps: dueSteps }),
+    _rules: rules,
     ...(store.hasInitialEntries && { _hasInitialEntries: true }),
-    ...(header.keys && { _isConfined: true }),
-    ...(transactions && { _transactions: transactions }),
-    ...(sheddableBytes && { _sheddableBytes: sheddableBytes }),
-    ...(room && { _room: room }),
     ...(currentVersion &&
       currentVersion.number < newest.number && { _migrations: migrationsOf(replica) }),
   };
-}
-
-function transactionStage({ store, versions }: Replica, version: Version): Agenda['_transactions'] {
-  if (store.header.hasTransactions) return 'inUse';
-  const { newest } = versions;
-  if (isOfLibrary(newest.definition) || newest.isPlain) return undefined;
-  return version.isPlain ? 'later' : 'wanted';
-}
-
-function hasFailedTimers({ store }: Replica): boolean {
-  return store.header.keepsFailedTimers === true && store.timers.failures().count > 0;
 }
 
 /** For each version still ahead of the partition: how its migration runs, and if it can fail. */
@@ -114,13 +98,6 @@ function migrationPathFrom(versions: Versions, from: number): Version[] {
  */
 function dropsCommand({ former, commands }: Version): boolean {
   return [...(former?.commands.keys() ?? [])].some((name) => !commands.has(name));
-}
-
-/** Whether the journal has the newer format, should get it now, or keeps the earlier format. */
-function journalStage({ store, isUpgradeAsked }: Replica, version: Version): JournalStage {
-  if (isJournalUpgraded(store.header.marks)) return 'upgraded';
-  const { bytesMax } = journalBoundsOf(version);
-  return isUpgradeAsked || isCrowdedByRefusals(store, bytesMax) ? 'wanted' : 'earlier';
 }
 
 /** Whether the partition leaves `version` only when a caller needs a later one. */

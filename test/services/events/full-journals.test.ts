@@ -111,17 +111,17 @@ async function firstFormatCluster(t: TestContext): Promise<Cluster> {
 }
 
 function formatOf(cluster: Cluster): unknown {
-  return cluster.seat('a').layers?.replicas.partitions.get(1)?.versionState?.facts.journal;
+  return cluster.seat('a').layers?.replicas.partitions.get(1)?.versionState?.facts._rules?.journal;
 }
 
 test('a journal in the first format is converted for a consumer with attempts (slow)', async (t) => {
   await using cluster = await firstFormatCluster(t);
-  assert.notEqual(formatOf(cluster), 'upgraded');
+  assert.notEqual(formatOf(cluster), 'applied');
   const { seen } = cluster.consume(() => {}, { consumer: 'new', from: 'now' });
   await cluster.run(700);
   await cluster.send('say', ['a2']);
   await cluster.until(() => seen.length > 0, 'the consumer runs');
-  assert.deepEqual([seen, formatOf(cluster)], [['a2#1'], 'upgraded']);
+  assert.deepEqual([seen, formatOf(cluster)], [['a2#1'], 'applied']);
   assert.equal((await cluster.drive(cluster.node('a').verify(1))).outcome, 'equal');
 });
 
@@ -146,10 +146,10 @@ test('a journal in the first format stays as it is, until refusals crowd it (slo
   await cluster.send('say', ['a1']);
   await cluster.send('deny', texts(1));
   await cluster.run(300);
-  assert.notEqual(formatOf(cluster), 'upgraded');
+  assert.notEqual(formatOf(cluster), 'applied');
   for (let round = 0; round < 3; round++) {
     await cluster.send('deny', texts(20));
     await cluster.run(100);
   }
-  assert.deepEqual([await mailsOf(cluster), formatOf(cluster)], [['a1'], 'upgraded']);
+  assert.deepEqual([await mailsOf(cluster), formatOf(cluster)], [['a1'], 'applied']);
 });

@@ -131,7 +131,7 @@ async function runLog(seed: number, kinds: readonly (typeof stores)[number][], r
   }
 
   async function finishSweeps(): Promise<void> {
-    for (let count = 0; (await machine?.agenda())?._isSweepWanted; count++) {
+    for (let count = 0; (await machine?.agenda())?._dueSteps?.includes('sweep'); count++) {
       assert.ok(count < 200, 'the sweeps come to rest');
       await apply(sweepStep);
     }

@@ -92,7 +92,8 @@ export function keepOutcomes(
 ): void {
   const { replayCheck, node, settings } = replicas;
   // The code of the workflows comes with the library.
-  if (settings.evidenceDirectory === undefined || partition.versionState?.facts.isWorkflows) return;
+  if (settings.evidenceDirectory === undefined || partition.versionState?.facts._comesWithRelease)
+    return;
   const { hashes = [], expected } = hasherOf(partition) ?? {};
   if (hashes.length === 0 || expected?.size === hashes.length / 3) return;
   // The start may yet be refused, and the former code must not meet the outcomes of this one.

@@ -59,8 +59,8 @@ function otherBytesOf(replicas: Replicas): number {
   let bytes = 0;
   for (const partition of replicas.partitions.values()) {
     if (!holdsState(partition)) continue;
-    const { isWorkflows, _room } = partition.versionState?.facts ?? {};
-    bytes += (isWorkflows ? _room?.begunBytes : stateBytesOf(replicas, partition)) ?? 0;
+    const memory = partition.versionState?.facts._memory;
+    bytes += (memory ? memory.room?.begunBytes : stateBytesOf(replicas, partition)) ?? 0;
   }
   return bytes;
 }

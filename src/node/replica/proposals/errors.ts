@@ -54,7 +54,7 @@ export function proposalNotAccepted(replicas: Replicas, partition: Partition): K
   if (leaderNode(replicas, partition) === undefined) return noLeaderForWrite(replicas, partition);
   const { peers } = replicas;
   const founder = [...peers.replicaIds.keys()].find((nodeId) => isAwaitedFounder(peers, nodeId));
-  if (founder !== undefined && partition.versionState?.facts._transactions === 'wanted')
+  if (founder !== undefined && partition.versionState?.facts._rules?.transact === 'lacking')
     return founderUnheard(partition, founder);
   return new KommanderError(
     `the leader of partition ${partition.id} could not accept the write in time (its disk or a quorum is slow); nothing was written, try again`,

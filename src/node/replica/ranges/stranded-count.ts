@@ -117,8 +117,8 @@ export function reviewStranded(replicas: Replicas): Promise<void> {
 
 /** The services that come with Kommander never change keys. */
 function mayHaveStranded({ machine, versionState }: Partition): boolean {
-  const { version = 0, isBuiltIn, isWorkflows } = versionState?.facts ?? {};
-  return version > 0 && machine?._strandedRows !== undefined && !isBuiltIn && !isWorkflows;
+  const { version = 0, isBuiltIn, _comesWithRelease } = versionState?.facts ?? {};
+  return version > 0 && machine?._strandedRows !== undefined && !isBuiltIn && !_comesWithRelease;
 }
 
 /**

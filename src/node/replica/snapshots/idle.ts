@@ -40,8 +40,9 @@ export function noteUnsaved(replicas: Replicas, partition: Partition, count: num
   const { machine, versionState } = partition;
   // Without that directory, the node's data may not outlast its process.
   if (settings.evidenceDirectory === undefined || machine?.agenda === undefined) return;
-  const { isBuiltIn, isWorkflows } = versionState?.facts ?? {};
-  if (isBuiltIn || isWorkflows || machine.appliedIndex !== undefined || isCrowded(replicas)) return;
+  const { isBuiltIn, _comesWithRelease } = versionState?.facts ?? {};
+  if (isBuiltIn || _comesWithRelease || machine.appliedIndex !== undefined || isCrowded(replicas))
+    return;
   const timeMs = nowMs(replicas);
   const unsaved = idleSnapshots.unsaved.get(partition);
   if (unsaved === undefined)

@@ -137,17 +137,18 @@ export async function protectFromCopies(replicas: Replicas, step: RangeStep): Pr
   if (source?.versionState === undefined || target?.versionState === undefined) return;
   const [from, to] = [source.versionState.facts, target.versionState.facts];
   if (step.kind === 'split' || source === target || to.isPlain) return;
-  if (!from._hasInitialEntries && !to._hasInitialEntries && !from._isConfined) return;
+  const isSourceConfined = from._rules?.confine === 'applied';
+  if (!from._hasInitialEntries && !to._hasInitialEntries && !isSourceConfined) return;
   // A merge leaves out the state of a partition without a version, and so its initial entries.
   const changed = step.kind === 'seal' ? source : target;
   if (changed.versionState?.facts.version === 0)
     throw partitionBusy(changed.id, 'it has not got its initial state yet');
-  if (step.kind === 'merge' && to._isConfined) return;
+  if (step.kind === 'merge' && to._rules?.confine === 'applied') return;
   const range = rangeInMap(replicas, target.id);
   const { entries } = await findForeignEntries(replicas, source);
   // The merge migrates the side with the earlier version, which may give it copies.
   const isMigrating = from.version !== to.version && from.version > 0 && to.version > 0;
-  if (!from._isConfined && !isMigrating && !entries.some(({ key }) => range?.has(key))) return;
+  if (!isSourceConfined && !isMigrating && !entries.some(({ key }) => range?.has(key))) return;
   // Writes to the source wait from its seal on, so it is better to wait before that.
   if (step.kind === 'seal') checkEntryFeature(replicas.peers, 'ownEntries');
   else await submitConfine(replicas, target, await findForeignEntries(replicas, target), []);

@@ -57,7 +57,7 @@ function dueLimitOf(replicas: Replicas, partition: Partition): number | undefine
   const ownBytes = versionState?.facts._statementBytesMax;
   if (versionState === undefined || ownBytes === undefined) return undefined;
   // A partition with the earlier format of the journal runs its statements without a limit.
-  if (versionState.facts.journal !== 'upgraded') return undefined;
+  if (versionState.facts._rules?.journal !== 'applied') return undefined;
   const { statementLimit } = versionState;
   const loggedBytes = statementLimit?.term === raft.currentTerm ? statementLimit.bytes : 0;
   if (ownBytes === loggedBytes || replicas.cluster.genesis.isReadOnly) return undefined;

@@ -25,8 +25,8 @@ const shortageMsMin = 30_000;
 const silenceMsMax = 30_000;
 
 /** A partition that has its first run is told at once, because a worker may fill it in a moment. */
-export function noteRoomFacts({ serviceSteps }: Replicas, { _room }: Agenda): void {
-  if (_room !== undefined && _room.room === undefined) serviceSteps.roomAtTick = 0;
+export function noteRoomFacts({ serviceSteps }: Replicas, { _memory }: Agenda): void {
+  if (_memory?.room !== undefined && _memory.room.room === undefined) serviceSteps.roomAtTick = 0;
 }
 
 /** Called at every tick. */
@@ -41,7 +41,7 @@ export function tickRoom(replicas: Replicas): void {
   if (node.tickCount < serviceSteps.roomAtTick || cluster.genesis.isReadOnly) return;
   serviceSteps.roomAtTick = node.tickCount + settings.electionTicks;
   const partitions = [...replicas.partitions.values()].filter(
-    ({ id, versionState }) => versionState?.facts.isWorkflows && cluster.map.entries.has(id),
+    ({ id, versionState }) => versionState?.facts._memory && cluster.map.entries.has(id),
   );
   for (const nodeId of serviceSteps.peerRooms.keys())
     if (!peers.table.has(nodeId)) serviceSteps.peerRooms.delete(nodeId);
@@ -49,7 +49,7 @@ export function tickRoom(replicas: Replicas): void {
   noteUnsettledShare(replicas);
   const ownRoom = ownRoomOf(replicas);
   for (const partition of partitions) {
-    const facts = partition.versionState?.facts._room;
+    const facts = partition.versionState?.facts._memory?.room;
     if (facts === undefined || !mayAppendSteps(replicas, partition)) continue;
     const offers = nodesOf(peers, [...partition.raft.progress.keys()]).map((nodeId) =>
       nodeId === settings.nodeId ? ownRoom : roomOfPeer(replicas, nodeId, ownRoom),

@@ -23,13 +23,13 @@ export function tickShedding(replicas: Replicas): void {
   if (cluster.genesis.isReadOnly) return;
   serviceSteps.shedAtTick = node.tickCount + settings.electionTicks;
   const partitions = [...replicas.partitions.values()].filter(
-    ({ id, versionState }) => versionState?.facts.isWorkflows && cluster.map.entries.has(id),
+    ({ id, versionState }) => versionState?.facts._memory && cluster.map.entries.has(id),
   );
   for (const partition of partitions) {
     const limitBytes = exceededLimitBytesOf(replicas, partition);
     if (limitBytes === undefined || !mayAppendSteps(replicas, partition)) continue;
     const partBytes = limitBytes / partitions.length;
-    const sizes = partition.versionState?.facts._sheddableBytes ?? [];
+    const sizes = partition.versionState?.facts._memory?.sheddableBytes ?? [];
     const rank = sizes.findIndex((bytes, at) => bytes > (keptShares[at] ?? 1) * partBytes);
     if (rank === -1) continue;
     submitStep(replicas, partition, { kind: 'shed', rank }).catch((error: unknown) =>
