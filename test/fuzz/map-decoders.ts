@@ -8,12 +8,9 @@ import { type MapCommand, nextMap } from '../../src/cluster/map-commands.ts';
 import { mapCodec, mapCommandCodec, rangeStepCodec } from '../../src/cluster/map-format.ts';
 import { genesisState } from '../../src/cluster/system-state.ts';
 import { storedFieldsCodec } from '../../src/node/added-fields.ts';
-import { certificatesTopic } from '../../src/node/api/diagnosis/certificate-report.ts';
 import { healthCodec } from '../../src/node/api/diagnosis/health-rules.ts';
-import { extentsTopic } from '../../src/node/api/diagnosis/log-extents.ts';
-import { notesTopic } from '../../src/node/api/diagnosis/notes.ts';
-import { stateTopic } from '../../src/node/api/diagnosis/state-report.ts';
-import { nodeTopic, replicasTopic } from '../../src/node/api/diagnosis/topics.ts';
+import { diagnosisTopic } from '../../src/node/api/diagnosis/inquiry.ts';
+import { sections } from '../../src/node/api/diagnosis/sections.ts';
 import { lastEndpointsCodec } from '../../src/node/control/gossip/last-endpoints.ts';
 import { copiesTopic } from '../../src/node/control/partitions/copies-check.ts';
 import { machinesTopic } from '../../src/node/control/partitions/machine-calls.ts';
@@ -142,9 +139,7 @@ export const mapDecoders: readonly Decoder[] = [
     { knownIndex: 2, baseIndex: 300, changes: [{ endIndex: 9, confState: emptyConfState }] },
   ]),
   described('log-bounds', boundsTopic.response, [{ firstIndex: 9, lastIndex: 300 }]),
-  described('log-extents', extentsTopic.response, [
-    [{ partitionId: 2, firstIndex: 9, bytes: 300 }],
-  ]),
+  described('log-extents', sections.logs.codec, [[{ partitionId: 2, firstIndex: 9, bytes: 300 }]]),
   described('hash-spaces', spacesCodec, [[{ partitionId: 7, space: 2 }]]),
   described('session-ages', agesCodec, [[{ partitionId: 1, marks: [{ index: 9, ageMs: 5_000 }] }]]),
   described('stopped-ends', endsTopic.response, [
@@ -263,11 +258,18 @@ export const mapDecoders: readonly Decoder[] = [
     ],
   ]),
   described('last-endpoints', lastEndpointsCodec, [[{ nodeId: 'b', endpoint: 'host:1' }]]),
-  described('node-report', nodeTopic.response, [sampleNodeReport]),
-  described('node-notes', notesTopic.response, [
+  described('node-report', sections.node.codec, [sampleNodeReport]),
+  described('inquiry', diagnosisTopic.request, [
+    { names: ['node'], partitionIds: [1, 300], leaders: ['b'] },
+  ]),
+  described('inquiry-answer', diagnosisTopic.response, [
+    { given: [{ name: 'founder', bytes: Uint8Array.of(1) }], deferred: ['stranded'] },
+  ]),
+  described('stranded-reports', sections.stranded.codec, [
+    [{ partitionId: 2, machine: 'm', index: 9, tables: [{ table: 't', count: 300 }] }],
+  ]),
+  described('frame-report', sections.frames.codec, [
     {
-      sharingIds: [1, 300],
-      stranded: [{ partitionId: 2, machine: 'm', index: 9, tables: [{ table: 't', count: 300 }] }],
       neededFrameBytes: 300,
       smallFrames: [{ nodeId: 'b', frameBytesMax: 200 }],
       unsendable: [
@@ -286,7 +288,7 @@ export const mapDecoders: readonly Decoder[] = [
     { tables: undefined },
     { tables: [{ table: 't', count: 300 }] },
   ]),
-  described('certificate-report', certificatesTopic.response, [
+  described('certificate-report', sections.certificates.codec, [
     {
       nodes: {
         end: { role: 'authority', subject: 's', file: 'f', endsAtMs: 7 },
@@ -297,7 +299,7 @@ export const mapDecoders: readonly Decoder[] = [
       refusals: [{ peer: 'b', problem: { kind: 'untrusted', text: 't' } }],
     },
   ]),
-  described('state-report', stateTopic.response, [
+  described('state-report', sections.states.codec, [
     {
       memory: { ...newMemoryWatch().status, quotaBytes: 9, nearestLimit: 'quota', fullness: 0.5 },
       largestStates: [{ partitionId: 1, stateBytes: 2 }],
@@ -326,7 +328,7 @@ export const mapDecoders: readonly Decoder[] = [
     { limit: 'quota', limitBytes: 9, partitionIds: [1, 2], firstNewId: 3, hasReserve: true },
   ]),
   described('memory-room', roomTopic.response, [{ runBytes: 9, unsettledBytes: 3 }]),
-  described('replica-reports', replicasTopic.response, [[sampleReplicaReport]]),
+  described('replica-reports', sections.replicas.codec, [[sampleReplicaReport]]),
   described('map-command', mapCommandCodec, [...commands, ...machineCommands, ...logCommands]),
   described('service-step', serviceStepCodec, [
     { kind: 'switch', version: 2 },

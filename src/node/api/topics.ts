@@ -2,8 +2,9 @@
 
 import type { Topic } from '../peers/index.ts';
 import { copyTopics } from './copies/remote-copies.ts';
-import { storesTopic } from './diagnosis/store-reports.ts';
-import { diagnosisTopics } from './diagnosis/topics.ts';
+import { chainTopic } from './diagnosis/certificate-report.ts';
+import { formerTopics } from './diagnosis/former-topics.ts';
+import { diagnosisTopic } from './diagnosis/inquiry.ts';
 import { rebuildTopic } from './divergence/rebuild.ts';
 import { replicaQueryTopic } from './routing/replica-query.ts';
 import { ticketsTopic } from './sessions/tickets.ts';
@@ -16,7 +17,8 @@ export const apiTopics: readonly Topic<unknown, unknown, Api>[] = [
   rebuildTopic,
   upgradeTopic,
   usedFeaturesTopic,
-  storesTopic,
-  ...diagnosisTopics,
+  diagnosisTopic,
+  ...Object.values(formerTopics),
+  chainTopic,
   ...copyTopics,
 ];

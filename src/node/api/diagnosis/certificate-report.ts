@@ -6,7 +6,16 @@
 // A `Topic` is an RPC between nodes. An "end" is an expiry: `end` is the first in a port's own
 // chain, and `othersEnd` the first among the CAs that have signed the certificates of others.
 
-import { choice, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
+import {
+  type Codec,
+  choice,
+  list,
+  nothing,
+  optional,
+  record,
+  text,
+  whole,
+} from '../../../base/codec.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
 import {
   type CertificateEnd,
@@ -46,18 +55,11 @@ const state = optional(
   }),
 );
 
-export const certificatesTopic: Topic<void, CertificateReport, Api> = {
-  name: 'diagnosis.certificates',
-  callLimit: 'diagnosis',
-  request: nothing,
-  response: record<CertificateReport>({
-    nodes: state,
-    http: state,
-    refusals: list(record({ peer: text, problem }), memberCountMax),
-  }),
-  isReadOnly: true,
-  answer: certificateReport,
-};
+export const certificateReportCodec: Codec<CertificateReport> = record<CertificateReport>({
+  nodes: state,
+  http: state,
+  refusals: list(record({ peer: text, problem }), memberCountMax),
+});
 
 export const chainTopic: Topic<void, string | undefined, Api> = {
   name: 'diagnosis.chain',

@@ -12,7 +12,7 @@ import type { LogIndex } from '../../../raft/types.ts';
 import type { Incident, SlowStatement } from '../../../services/incidents.ts';
 import type { Troubles } from '../../../services/service/answer-query.ts';
 import type { AddressProblem, FrameLimit } from '../../peers/index.ts';
-import type { Overload, Unreached, UnsendableEntry } from '../../replica/index.ts';
+import type { LogExtent, Overload, Unreached, UnsendableEntry } from '../../replica/index.ts';
 import type {
   MachineVersions,
   NodeOverview,
@@ -105,10 +105,8 @@ export interface VoterOptions {
   readonly removeAfterMs: number | undefined;
 }
 
-export interface NodeNotes {
-  /** Only release 0.12.0 fills and reads this, but it has its place on the wire. */
-  readonly sharingIds: readonly PartitionId[];
-  readonly stranded: readonly StrandedReport[];
+/** What one node knows of frames that are too small. */
+export interface FrameReport {
   /** The `frameBytesMax` that the node's `entryBytesMax` and `appendBytesMax` need. */
   readonly neededFrameBytes: number;
   /** The peers that have told a smaller limit. */
@@ -147,7 +145,10 @@ export interface Facts {
   readonly addressProblem?: AddressProblem | undefined;
   readonly certificates?: ReadonlyMap<NodeId, CertificateReport>;
   readonly overloads?: ReadonlyMap<NodeId, readonly Overload[]>;
-  readonly notes?: ReadonlyMap<NodeId, NodeNotes>;
+  readonly frames?: ReadonlyMap<NodeId, FrameReport>;
+  readonly stranded?: readonly StrandedReport[];
+  /** Of all replicas of named logs. */
+  readonly logExtents?: readonly LogExtent[];
   readonly registryFailures?: ReadonlyMap<NodeId, string | undefined>;
   /** The bytes of each partition's state, if the peers were asked. */
   readonly stateSizes?: ReadonlyMap<PartitionId, number>;
@@ -163,7 +164,7 @@ export interface Facts {
   readonly incidents?: readonly IncidentReport[];
   /** The members that would form a cluster by themselves on an empty directory. */
   readonly loneFounders?: readonly NodeId[];
-  /** The runtimes of the nodes, if the peers were asked and any replicas differ. */
+  /** The names of the nodes' runtimes. */
   readonly runtimes?: ReadonlyMap<NodeId, string>;
   readonly members?:
     | undefined

@@ -1,22 +1,9 @@
 // The finding about a member of a grown cluster whose options would let it found another cluster on
 // an empty directory.
 
-import { flag, nothing } from '../../../base/codec.ts';
 import { hostOf } from '../../../cluster/hosts.ts';
-import type { Topic } from '../../peers/index.ts';
 import type { Finding } from '../../shared/index.ts';
-import type { Api } from '../state/context.ts';
 import type { Facts } from './facts.ts';
-
-/** Asks a member whether it would form a cluster by itself. */
-export const founderTopic: Topic<void, boolean, Api> = {
-  name: 'diagnosis.founder',
-  callLimit: 'diagnosis',
-  request: nothing,
-  response: flag,
-  isReadOnly: true,
-  answer: ({ settings }) => settings.foundsAlone,
-};
 
 export function founderFindings({ ownReport, loneFounders = [], machines }: Facts): Finding[] {
   if (ownReport.connections.length === 0) return [];

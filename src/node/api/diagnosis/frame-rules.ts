@@ -2,23 +2,38 @@
 // entry that is in a log already. Limits that differ but suffice are no finding, so a change in the
 // right order raises no alert.
 
+import { type Codec, list, record, text, whole } from '../../../base/codec.ts';
+import { memberCountMax } from '../../../base/node-limits.ts';
 import { few, listed } from '../../../base/wording.ts';
-import { frameOverheadBytes } from '../../peers/index.ts';
-import { unsendableEntries } from '../../replica/index.ts';
+import { type FrameLimit, frameOverheadBytes } from '../../peers/index.ts';
+import { type UnsendableEntry, unsendableEntries } from '../../replica/index.ts';
 import type { Finding } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
-import type { Facts, NodeNotes } from './facts.ts';
+import type { Facts, FrameReport } from './facts.ts';
 import { partitionFields, partitionsText } from './partition-rules.ts';
 
 /** The most unsendable entries that one node reports. */
-export const unsendableReportsMax = 256;
+const unsendableReportsMax = 256;
+
+const frameLimit = record<FrameLimit>({ nodeId: text, frameBytesMax: whole });
+
+export const frameReportCodec: Codec<FrameReport> = record<FrameReport>({
+  neededFrameBytes: whole,
+  smallFrames: list(frameLimit, memberCountMax),
+  unsendable: list(
+    record<UnsendableEntry>({
+      partitionId: whole,
+      index: whole,
+      bytes: whole,
+      follower: text,
+      limit: frameLimit,
+    }),
+    unsendableReportsMax,
+  ),
+});
 
 /** What this node knows about frames that are too small. */
-export function frameNotes({
-  settings,
-  peers,
-  replicas,
-}: Api): Pick<NodeNotes, 'neededFrameBytes' | 'smallFrames' | 'unsendable'> {
+export function frameReport({ settings, peers, replicas }: Api): FrameReport {
   const { entryBytesMax, appendBytesMax } = settings;
   const neededFrameBytes = Math.max(entryBytesMax, appendBytesMax) + frameOverheadBytes;
   const smallFrames = [...peers.table.values()].flatMap(({ nodeId, frameBytesMax = Infinity }) =>
@@ -29,8 +44,8 @@ export function frameNotes({
 }
 
 /** One finding for each node that could not take a write which another node allows. */
-export function smallFrameFindings({ notes }: Facts): Finding[] {
-  const reports = [...(notes ?? [])].flatMap(([writer, { neededFrameBytes, smallFrames }]) =>
+export function smallFrameFindings({ frames }: Facts): Finding[] {
+  const reports = [...(frames ?? [])].flatMap(([writer, { neededFrameBytes, smallFrames }]) =>
     smallFrames.map((limit) => ({ ...limit, writer, neededFrameBytes })),
   );
   return [...Map.groupBy(reports, ({ nodeId }) => nodeId)].map(([nodeId, alike]) => {
@@ -50,8 +65,8 @@ export function smallFrameFindings({ notes }: Facts): Finding[] {
 }
 
 /** One finding for each node that waits for entries which its leaders cannot send. */
-export function unsendableFindings({ notes }: Facts): Finding[] {
-  const reports = [...(notes ?? [])].flatMap(([leader, { unsendable }]) =>
+export function unsendableFindings({ frames }: Facts): Finding[] {
+  const reports = [...(frames ?? [])].flatMap(([leader, { unsendable }]) =>
     unsendable.map((entry) => ({ ...entry, leader })),
   );
   return [...Map.groupBy(reports, ({ follower }) => follower)].map(([nodeId, entries]) => {

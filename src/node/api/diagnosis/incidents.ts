@@ -4,11 +4,19 @@
 // `heldMs` is the longest time for which the work has blocked the event loop. `unmovable` says why
 // a slow query could not be moved to a child process.
 
-import { choice, flag, list, nothing, optional, record, text, whole } from '../../../base/codec.ts';
+import {
+  type Codec,
+  choice,
+  flag,
+  list,
+  optional,
+  record,
+  text,
+  whole,
+} from '../../../base/codec.ts';
 import { thresholds } from '../../../base/thresholds.ts';
 import { machineField } from '../../../cluster/partition-map.ts';
 import { type Incident, unmovableTexts, viewsText } from '../../../services/incidents.ts';
-import type { Topic } from '../../peers/index.ts';
 import { messageText, nowMs } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import type { IncidentReport } from './facts.ts';
@@ -100,28 +108,21 @@ function errorText({ name, message, stack = '' }: Error): string {
   return frame === undefined ? what : `${what}, at ${messageText(frame)}`;
 }
 
-export const incidentsTopic: Topic<void, readonly IncidentReport[], Api> = {
-  name: 'diagnosis.incidents',
-  callLimit: 'diagnosis',
-  request: nothing,
-  response: list(
-    record<IncidentReport>({
-      nodeId: text,
-      kind: choice(['query', 'command', 'migration', 'query-bug']),
-      machine: text,
-      name: text,
-      partitionId: whole,
-      count: whole,
-      agoMs: whole,
-      elapsedMs: whole,
-      heldMs: whole,
-      isRunning: flag,
-      statement: optional(text),
-      plan: optional(text),
-      error: optional(text),
-    }),
-    incidentLimits.namesMax,
-  ),
-  isReadOnly: true,
-  answer: incidentReports,
-};
+export const incidentsCodec: Codec<readonly IncidentReport[]> = list(
+  record<IncidentReport>({
+    nodeId: text,
+    kind: choice(['query', 'command', 'migration', 'query-bug']),
+    machine: text,
+    name: text,
+    partitionId: whole,
+    count: whole,
+    agoMs: whole,
+    elapsedMs: whole,
+    heldMs: whole,
+    isRunning: flag,
+    statement: optional(text),
+    plan: optional(text),
+    error: optional(text),
+  }),
+  incidentLimits.namesMax,
+);

@@ -24,7 +24,6 @@ import { badArgument, checkOpen, clusterIdOf, spaceOfName } from '../../shared/i
 import type { Api } from '../state/context.ts';
 import { explainPartition } from './answers.ts';
 import { bestReplica, type Facts, lagOf, leaderAmong } from './facts.ts';
-import { largestExtents } from './log-extents.ts';
 import { collectFacts, ownFacts } from './member-facts.ts';
 import { findingsAbout, findingsOf, uncappedFindingsOf, withPartitionIdsCapped } from './rules.ts';
 import { serviceRows } from './service-rows.ts';
@@ -61,7 +60,8 @@ export function diagnosisMethods(api: Api): DiagnosisMethods {
       };
     },
     async overview() {
-      const [facts, extents] = await Promise.all([collect(), largestExtents(api)]);
+      const facts = await collect();
+      const extents = largestExtents(facts);
       const versions = versionsById(facts);
       // A node that its peers refuse has only the partition map with which the cluster was formed.
       const partitions = facts.ownReport.state === 'refused' ? [] : [...facts.partitions];
@@ -146,6 +146,15 @@ function nodeRows(api: Api, { ownReport, reports, missingReports }: Facts): Node
       silentMs: connection?.silentMs ?? 0,
     };
   });
+}
+
+/** For each named log, the largest of its replicas. */
+function largestExtents({ logExtents = [] }: Facts): Map<PartitionId, LogExtent> {
+  const largest = new Map<PartitionId, LogExtent>();
+  for (const extent of logExtents)
+    if (extent.bytes > (largest.get(extent.partitionId)?.bytes ?? -1))
+      largest.set(extent.partitionId, extent);
+  return largest;
 }
 
 function extentFields(extent: LogExtent | undefined): Partial<PartitionOverview> {

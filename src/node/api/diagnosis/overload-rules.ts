@@ -1,8 +1,7 @@
 // The finding about partitions that get more writes than they can take. Their logs look healthy,
 // because the excess waits outside them, on the nodes of its callers.
 
-import { choice, flag, list, nothing, record, whole } from '../../../base/codec.ts';
-import type { Topic } from '../../peers/index.ts';
+import { type Codec, choice, flag, list, record, whole } from '../../../base/codec.ts';
 import { type Overload, overloadLimits, overloadOf } from '../../replica/index.ts';
 import type { Finding } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
@@ -18,23 +17,16 @@ const remedies: Readonly<Record<Overload['limitedBy'], string>> = {
   replication: 'Write less, or check the CPU load, the network and the disks of the voters.',
 };
 
-export const overloadTopic: Topic<void, readonly Overload[], Api> = {
-  name: 'diagnosis.overload',
-  callLimit: 'diagnosis',
-  request: nothing,
-  response: list(
-    record<Overload>({
-      partitionId: whole,
-      limitedBy: choice(['apply', 'disk', 'replication']),
-      heldCount: whole,
-      isRefusing: flag,
-      perSecond: whole,
-    }),
-    partitionsMax,
-  ),
-  isReadOnly: true,
-  answer: overloadReports,
-};
+export const overloadsCodec: Codec<readonly Overload[]> = list(
+  record<Overload>({
+    partitionId: whole,
+    limitedBy: choice(['apply', 'disk', 'replication']),
+    heldCount: whole,
+    isRefusing: flag,
+    perSecond: whole,
+  }),
+  partitionsMax,
+);
 
 export function overloadReports({ replicas }: Api): readonly Overload[] {
   return [...replicas.turns.tickedPartitions]

@@ -1,20 +1,9 @@
 // The finding about a registry that keeps failing. The cluster works without it, so nothing else
 // shows the failure until a node moves or joins.
 
-import { nothing, optional, text } from '../../../base/codec.ts';
-import type { Topic } from '../../peers/index.ts';
 import { type Finding, messageText } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import type { Facts } from './facts.ts';
-
-export const registryTopic: Topic<void, string | undefined, Api> = {
-  name: 'diagnosis.registry',
-  callLimit: 'diagnosis',
-  request: nothing,
-  response: optional(text),
-  isReadOnly: true,
-  answer: ({ history }) => history.registryFailure,
-};
 
 export function noteRegistryFailure({ history }: Api, failure: string | undefined): void {
   history.registryFailure = failure && messageText(failure);

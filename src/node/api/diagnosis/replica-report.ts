@@ -5,10 +5,17 @@
 
 import type { KommanderError } from '../../../base/errors.ts';
 import type { NodeId } from '../../../ports/transport.ts';
+import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex, ReplicaId } from '../../../raft/types.ts';
 import { nodesOf, otherDirectoryOf } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
-import { bytesBeyondLimits, isLeading, leaderNode, logKeeper } from '../../replica/index.ts';
+import {
+  bytesBeyondLimits,
+  hasReplica,
+  isLeading,
+  leaderNode,
+  logKeeper,
+} from '../../replica/index.ts';
 import type { ReplicaReport } from '../../shared/index.ts';
 import { messageText, usualCheckpoint } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
@@ -17,7 +24,37 @@ import type { Awaited } from '../state/diagnosis.ts';
 /** A log is long when it has grown to this many times the size at which a checkpoint is due. */
 const longCheckpoints = 4;
 
-export function replicaReport(api: Api, partition: Partition): ReplicaReport {
+export interface ReplicasRequest {
+  readonly partitionIds: readonly PartitionId[];
+  /**
+   * Nodes that report too. A replica that follows one of them is left out of the answer, unless
+   * something about it is remarkable.
+   */
+  readonly leaders: readonly NodeId[];
+}
+
+export function replicaReports(
+  api: Api,
+  { partitionIds, leaders }: ReplicasRequest,
+): ReplicaReport[] {
+  const reports: ReplicaReport[] = [];
+  // Until the cluster has formed, the replicas have nothing but the list of first members.
+  if (!api.cluster.genesis.isComplete) return reports;
+  for (const partitionId of partitionIds) {
+    const partition = api.replicas.partitions.get(partitionId);
+    // A replica that never ran has not applied the entry that made it a member.
+    if (partition === undefined || !(hasReplica(partition) || partition.stopError)) continue;
+    // A node that has only the option `machines` does not run the partitions of the option
+    // `stateMachine`.
+    if (partition.stopError?.code === 'UNKNOWN_PARTITION') continue;
+    const leader = leaderNode(api.replicas, partition);
+    const isCovered = leader !== undefined && leaders.includes(leader);
+    if (!isCovered || isRemarkable(api, partition)) reports.push(replicaReport(api, partition));
+  }
+  return reports;
+}
+
+function replicaReport(api: Api, partition: Partition): ReplicaReport {
   const { raft, applyState, stopError } = partition;
   const { commitIndex, lastIndex } = raft.log;
   const leader = leaderNode(api.replicas, partition);

@@ -1,38 +1,9 @@
 // Adds the runtimes of the nodes to the findings about replicas that differ, because the same code
 // may compute other results under another runtime (`ports/runtime.ts`).
 
-import { nothing, text } from '../../../base/codec.ts';
 import { few, listed } from '../../../base/wording.ts';
-import type { NodeId } from '../../../ports/transport.ts';
-import { type Topic, tryInquire } from '../../peers/index.ts';
 import type { Finding } from '../../shared/index.ts';
-import type { Api } from '../state/context.ts';
 import { type Facts, votersOf } from './facts.ts';
-
-/** Asks a member for the name of its runtime. */
-export const runtimeTopic: Topic<void, string, Api> = {
-  name: 'diagnosis.runtime',
-  callLimit: 'diagnosis',
-  request: nothing,
-  response: text,
-  isReadOnly: true,
-  answer: ({ settings }) => settings.runtime.name,
-};
-
-/** The facts, and if any replicas differ, the runtimes of the nodes that have reported. */
-export async function withRuntimeFacts({ peers, settings }: Api, facts: Facts): Promise<Facts> {
-  const doReplicasDiffer =
-    facts.reports.some(({ differences = [] }) => differences.length > 0) ||
-    [...(facts.stores?.values() ?? [])].flat().some(({ kind }) => kind === 'doubted');
-  if (!doReplicasDiffer) return facts;
-  const runtimes = new Map([[settings.nodeId, settings.runtime.name]]);
-  const ask = async (peer: NodeId): Promise<void> => {
-    const name = await tryInquire(peers, peer, { topic: runtimeTopic, request: undefined });
-    if (name !== undefined) runtimes.set(peer, name);
-  };
-  await Promise.all(facts.reports.slice(1).map(({ nodeId }) => ask(nodeId)));
-  return { ...facts, runtimes };
-}
 
 /** Names the runtimes in a finding about replicas that differ, unless they all have the same. */
 export function withRuntimes({ runtimes, partitions }: Facts, finding: Finding): Finding {

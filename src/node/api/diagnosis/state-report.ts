@@ -6,7 +6,6 @@ import {
   choice,
   flag,
   list,
-  nothing,
   optional,
   record,
   text,
@@ -14,7 +13,6 @@ import {
 } from '../../../base/codec.ts';
 import { thresholds } from '../../../base/thresholds.ts';
 import type { MemoryReading } from '../../../ports/memory-gauge.ts';
-import type { Topic } from '../../peers/index.ts';
 import { stateSizes, troubledReplicas, verdictFields } from '../../replica/index.ts';
 import type {
   BugReport,
@@ -87,29 +85,21 @@ const memory = record<MemoryStatus>({
   isRefusing: flag,
 });
 
-/** The response lists all states, not only the largest. */
-export const stateTopic: Topic<void, StateReport, Api> = {
-  name: 'diagnosis.states',
-  callLimit: 'diagnosis',
-  request: nothing,
-  response: record<StateReport>({
-    memory,
-    largestStates: list(record<StateSize>({ partitionId: whole, stateBytes: whole }), 1_048_576),
-    differences: list(record<Verdict>(verdictFields), reportedPartitionsMax),
-    digestFailures: list(record({ partitionId: whole, message: text }), reportedPartitionsMax),
-    bugs: list(
-      record<BugReport>({
-        partitionId: whole,
-        count: whole,
-        index: whole,
-        message: text,
-        agoMs: whole,
-      }),
-      reportedPartitionsMax,
-    ),
-    clockJump: optional(record({ byMs: whole, isForward: flag, agoMs: whole })),
-    zone: optional(text),
-  }),
-  isReadOnly: true,
-  answer: (api) => stateReport(api, Number.POSITIVE_INFINITY),
-};
+export const stateReportCodec: Codec<StateReport> = record<StateReport>({
+  memory,
+  largestStates: list(record<StateSize>({ partitionId: whole, stateBytes: whole }), 1_048_576),
+  differences: list(record<Verdict>(verdictFields), reportedPartitionsMax),
+  digestFailures: list(record({ partitionId: whole, message: text }), reportedPartitionsMax),
+  bugs: list(
+    record<BugReport>({
+      partitionId: whole,
+      count: whole,
+      index: whole,
+      message: text,
+      agoMs: whole,
+    }),
+    reportedPartitionsMax,
+  ),
+  clockJump: optional(record({ byMs: whole, isForward: flag, agoMs: whole })),
+  zone: optional(text),
+});

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { decode, encode, flag, list, optional, record, text, whole } from '../../../base/codec.ts';
 import type { StoreReport } from './facts.ts';
-import { storesTopic } from './store-reports.ts';
+import { storeReportsCodec } from './store-reports.ts';
 
 const fields = { kind: text, message: text, hasPeers: flag, isGivenUp: flag };
 const released = list(record({ partitionId: whole, ...fields, failure: optional(text) }), 100);
@@ -37,11 +37,11 @@ test('each kind of report is sent as earlier releases send it, and read back', (
   ];
   for (const [report, sent] of cases) {
     const bytes = encode(released, [{ ...plain, ...sent, kind: report.kind }]);
-    assert.deepEqual(encode(storesTopic.response, [report]), bytes, report.kind);
-    assert.deepEqual(decode(storesTopic.response, bytes), [report]);
+    assert.deepEqual(encode(storeReportsCodec, [report]), bytes, report.kind);
+    assert.deepEqual(decode(storeReportsCodec, bytes), [report]);
   }
 });
 
 test('a kind of a later release is left out', () => {
-  assert.deepEqual(decode(storesTopic.response, encode(released, [{ ...plain, kind: 'new' }])), []);
+  assert.deepEqual(decode(storeReportsCodec, encode(released, [{ ...plain, kind: 'new' }])), []);
 });

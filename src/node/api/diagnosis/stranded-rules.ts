@@ -1,9 +1,10 @@
 // The finding about rows that lie in a partition which does not own their keys. No command finds
 // them, and they keep their partition from being merged.
 
+import { type Codec, list, record, text, whole } from '../../../base/codec.ts';
 import { strandedText } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { currentCount, strandedAdvice } from '../../replica/index.ts';
+import { currentCount, strandedAdvice, strandedRowsCodec } from '../../replica/index.ts';
 import type { Finding } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import type { Facts, StrandedReport } from './facts.ts';
@@ -11,6 +12,16 @@ import { serviceNameOf } from './service-report.ts';
 
 /** The most partitions that one node reports. The others follow when those are repaired. */
 export const strandedReportsMax = 100;
+
+export const strandedReportsCodec: Codec<readonly StrandedReport[]> = list(
+  record<StrandedReport>({
+    partitionId: whole,
+    machine: text,
+    index: whole,
+    tables: strandedRowsCodec,
+  }),
+  strandedReportsMax,
+);
 
 /** What this node's replicas had when they were last counted. */
 export function strandedReports(api: Api): StrandedReport[] {
@@ -26,9 +37,9 @@ export function strandedReports(api: Api): StrandedReport[] {
 }
 
 /** One finding for each service. */
-export function strandedFindings({ notes }: Facts): Finding[] {
+export function strandedFindings({ stranded = [] }: Facts): Finding[] {
   const latest = new Map<PartitionId, StrandedReport>();
-  for (const report of [...(notes?.values() ?? [])].flatMap(({ stranded }) => stranded))
+  for (const report of stranded)
     if (report.index >= (latest.get(report.partitionId)?.index ?? 0))
       latest.set(report.partitionId, report);
   const reports = [...latest.values()].sort((one, other) => one.partitionId - other.partitionId);

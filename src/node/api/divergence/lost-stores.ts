@@ -3,10 +3,9 @@
 // heals all others.
 
 import { KommanderError } from '../../../base/errors.ts';
-import { tryInquire } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
 import { failCallers, hasServiceStore, isDamaged, replicaNodes } from '../../replica/index.ts';
-import { storesTopic } from '../diagnosis/store-reports.ts';
+import { askSections } from '../diagnosis/inquiry.ts';
 import type { Api } from '../state/context.ts';
 import { replicasWithStoreTrouble } from './automatic-rebuild.ts';
 
@@ -22,9 +21,8 @@ export function tickLostStores(api: Api): void {
 async function askPeers(api: Api, partitions: readonly Partition[]): Promise<void> {
   const peersOf = (partition: Partition) =>
     replicaNodes(api.replicas, partition).filter((nodeId) => nodeId !== api.settings.nodeId);
-  const call = { topic: storesTopic, request: undefined };
   const asking = [...new Set(partitions.flatMap(peersOf))].map(
-    async (peer) => [peer, await tryInquire(api.peers, peer, call)] as const,
+    async (peer) => [peer, (await askSections(api, peer, ['stores'])).stores] as const,
   );
   const reports = new Map(await Promise.all(asking));
   for (const partition of partitions) {

@@ -12,11 +12,12 @@
 import { assert } from '../../../base/assert.ts';
 import { memberNamed } from '../../../cluster/roster.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { otherMembers, tryInquire } from '../../peers/index.ts';
+import { otherMembers } from '../../peers/index.ts';
 import { hasReplica, hearsLeader } from '../../replica/index.ts';
 import type { ReplicaReport } from '../../shared/index.ts';
 import { bestReplica, votersOf } from '../diagnosis/facts.ts';
-import { pagePartitionsMax, replicasTopic } from '../diagnosis/topics.ts';
+import { askSections } from '../diagnosis/inquiry.ts';
+import { pagePartitionsMax } from '../diagnosis/report-codecs.ts';
 import type { Api } from '../state/context.ts';
 
 /** For this many election timeouts after its start, a node waits for members that do not answer. */
@@ -64,9 +65,11 @@ export async function examineClaims(api: Api): Promise<void> {
 
 async function examinePage(api: Api, partitionIds: readonly PartitionId[]): Promise<void> {
   const { readiness } = api;
-  const call = { topic: replicasTopic, request: { partitionIds, leaders: [] } };
+  const request = { partitionIds, leaders: [] };
   const answers = await Promise.all(
-    otherMembers(api.peers).map((peer) => tryInquire(api.peers, peer, call)),
+    otherMembers(api.peers).map(
+      async (peer) => (await askSections(api, peer, ['replicas'], request)).replicas,
+    ),
   );
   const waitsForSilent = answers.includes(undefined) && hasJustStarted(api);
   const reports = Map.groupBy(

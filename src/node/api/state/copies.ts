@@ -1,6 +1,6 @@
-// Declares the copies of replicas that a backup or a rebuild takes: a snapshot or a log. A node that
-// lacks a usable replica fetches the copy from a peer, which holds it meanwhile, so that it is not
-// deleted.
+// Declares the copies of replicas that a backup or a rebuild takes: a snapshot or a log. A node
+// that lacks a usable replica fetches the copy from a peer, which holds it meanwhile, so that it is
+// not deleted.
 
 import type { Timer, Timestamp } from '../../../ports/clock.ts';
 import type { NodeId } from '../../../ports/transport.ts';
