@@ -22,7 +22,7 @@ const firstPage = 'docs/start/first-service.md';
 
 /** The pages through which the wallet grows, in the order of the manual's index. */
 export const walletPages: readonly string[] = [
-  ...read('docs/README.md').matchAll(/^\| \d\. \[.*?\]\((.*?)\)/gm),
+  ...read('docs/README.md').matchAll(/^\d\. \[.*?\]\((.*?)\)/gm),
 ]
   .map(([, page]) => `docs/${page}`)
   .filter((page) => page !== 'docs/operate/deploy.md'); // the deployment tests run that page
