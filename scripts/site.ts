@@ -46,7 +46,8 @@ const config = {
 };
 
 rmSync(copies, { recursive: true, force: true });
-for (const page of pages) await writeInto(copies, siteName(page), withSiteLinks(page));
+for (const page of pages)
+  await writeInto(copies, siteName(page), frontMatterOf(page) + withSiteLinks(page));
 cpSync(path.join(root, images), path.join(copies, images), { recursive: true });
 // JSON has no functions, so the settings that need one are added as source text.
 const configLines = [
@@ -69,6 +70,11 @@ process.stdout.write(`The site is in ${outDir}. To look at it: ${vitepress} prev
 function searchWeightOf(sectionUrl: string): number {
   if (/\/reference\/names\/|\/CHANGELOG\./.test(sectionUrl)) return 0.1;
   return /\/docs\/(?:start|build|operate)\//.test(sectionUrl) ? 1.5 : 1;
+}
+
+/** Keeps the internals out of the search, where they would displace the pages for users. */
+function frontMatterOf(page: string): string {
+  return page.startsWith('docs/internals/') ? '---\nsearch: false\n---\n' : '';
 }
 
 function siteName(page: string): string {

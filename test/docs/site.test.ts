@@ -48,6 +48,13 @@ test('the site builds, and every link leads to a file and a heading', {
   assert.deepEqual(dead, []);
 });
 
+test('the index of the search has the guides, and none of the internals', () => {
+  const [index = ''] = globSync('assets/chunks/@localSearchIndex*.js', { cwd: site });
+  const text = readFileSync(join(site, index), 'utf8');
+  assert.ok(text.includes(`${base}docs/operate/members.html`));
+  assert.ok(!text.includes(`${base}docs/internals/`));
+});
+
 /** @returns the address of the home page */
 async function serveSite(t: TestContext): Promise<string> {
   const { fetch } = new Hono().use(
@@ -99,8 +106,8 @@ test('the page that teaches a subject is among the first five results of the sea
     ['snapshot', 'start/concepts'],
     ['add a node', 'operate/members'],
     ['split brain', 'start/concepts'],
-    ['admission control', 'internals/admission-control'],
-    ['joint consensus', 'internals/raft'],
+    ['admission control', 'build/writes'],
+    ['joint consensus', 'operate/members'],
     ['backup', 'operate/backup-and-recovery'],
   ] as const) {
     await t.test(query, async (t) => {
