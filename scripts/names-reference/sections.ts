@@ -38,7 +38,8 @@ export function describe(declared: Declared, name: string): readonly string[] {
     if (signature === `type ${name} = ${name}`) return [];
     const members = publicMembers(statement).map((member) => memberItem(module, member));
     return [
-      fenced(signature),
+      // The heading has said as much.
+      ...(signature === `interface ${name}` ? [] : [fenced(signature)]),
       ...blocksOf(commentBefore(module, statement)),
       ...(members.length === 0 ? [] : [members.join('\n')]),
     ];
