@@ -67,7 +67,11 @@ test('a section that is unknown or malformed does not cost the others', async (t
 test('a slow section is asked for alone, and does not make a slow peer seem silent', async (t) => {
   const { cluster, calls, ask } = await watched(t);
   const { peers, settings } = layersOf(cluster, 'b');
-  t.mock.method(sections.stranded as Required<typeof sections.stranded>, 'renew', () => new Promise(() => {}));
+  t.mock.method(
+    sections.stranded as Required<typeof sections.stranded>,
+    'renew',
+    () => new Promise(() => {}),
+  );
   assert.deepEqual((await ask()).stranded, []);
   assert.deepEqual(calls, [all, 'stranded']);
 

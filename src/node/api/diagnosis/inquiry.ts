@@ -31,7 +31,7 @@ import type { ReplicasRequest } from './replica-report.ts';
 import { nodeIdsCodec, pagePartitionsMax } from './report-codecs.ts';
 import { noReplicas, renewSection, type SectionName, type Sections, sections } from './sections.ts';
 
-export const inquiryLimits = {
+const inquiryLimits = {
   /** In one request. It leaves room for those of later releases. */
   sectionsMax: 256,
   /** How long the other sections wait for one that is being renewed. */

@@ -86,7 +86,7 @@ function replicaReport(api: Api, partition: Partition): ReplicaReport {
  * Whether a rule might find something in the replica's report. The check is cheap enough for all
  * replicas.
  */
-export function isRemarkable(api: Api, partition: Partition): boolean {
+function isRemarkable(api: Api, partition: Partition): boolean {
   if (leaderNode(api.replicas, partition) === undefined) return true;
   return api.history.delays.has(partition.id) || isLogLong(api, partition);
 }
