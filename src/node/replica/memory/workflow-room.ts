@@ -7,8 +7,8 @@ import type { Topic } from '../../peers/index.ts';
 import type { MemoryStatus } from '../../shared/index.ts';
 import { fullnessOf } from '../../shared/index.ts';
 import type { Replicas } from '../state/context.ts';
+import { isShortOfMemory } from './memory-verdict.ts';
 import { holdsState, stateBytesOf } from './state-sizes.ts';
-import { isShortOfMemory } from './tolerance.ts';
 
 /** Shares of what the states may take. The rest is for signals, inputs and other services. */
 const shares = { runs: 3 / 4, unsettled: 1 / 4 } as const;

@@ -42,7 +42,7 @@ export interface MemoryWatch {
    * For each limit, the fullness that the writes have not caused: the level at the start, or the
    * level that the application's own data has reached while the states were small.
    */
-  readonly steadyLevels: Partial<Record<'heap' | 'resident', number>>;
+  steadyLevels: Readonly<Partial<Record<'heap' | 'resident', number>>>;
   /** What the gauge was last told. */
   phase: MemoryNeeds['phase'];
   /** The estimated size of the writes since the last measurement. */
