@@ -24,7 +24,7 @@ import { doubtsCodec } from '../../src/node/replica/divergence/stored-divergence
 import { pageTopic } from '../../src/node/replica/feed/log-pages.ts';
 import { strandedTopic } from '../../src/node/replica/index.ts';
 import { progressTopic } from '../../src/node/replica/lag/surveys.ts';
-import { noticeTopic } from '../../src/node/replica/memory/memory-usage.ts';
+import { noticeTopic } from '../../src/node/replica/memory/notices.ts';
 import { roomTopic } from '../../src/node/replica/memory/workflow-room.ts';
 import { demandTopic } from '../../src/node/replica/services/steps/demands.ts';
 import { agesCodec } from '../../src/node/replica/sessions/ages.ts';

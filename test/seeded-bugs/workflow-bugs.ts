@@ -380,7 +380,7 @@ export const workflowBugs: readonly SeededBug[] = [
     model: 'workflow-limits',
     seed: 5,
     places: [
-      { function: 'announce', beside: 'measureMemory', change: { first: 'hasReserve = true;' } },
+      { function: 'announce', beside: 'noteShortage', change: { first: 'hasReserve = true;' } },
     ],
   },
   {

@@ -5,7 +5,7 @@
 import { must } from '../../../src/base/assert.ts';
 import { utf8Text } from '../../../src/base/bytes.ts';
 import { isKommanderError } from '../../../src/base/errors.ts';
-import { noticeElectionsMax } from '../../../src/node/replica/memory/memory-usage.ts';
+import { noticeElectionsMax } from '../../../src/node/replica/memory/notices.ts';
 import type { MemoryGauge } from '../../../src/ports/memory-gauge.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import type { NodeId } from '../../../src/ports/transport.ts';

@@ -1,7 +1,7 @@
 // Refuses a write that may add data, with MEMORY_FULL, while the node of any replica of its
 // partition is short of memory. Every replica must apply a committed write, so the refusal has to
 // come first: the caller's node decides, before the write is in any queue. It can do so because a
-// full node sends all nodes a notice, which they keep in `shortages` (`memory-usage.ts`). A write
+// full node sends all nodes a notice, which they keep in `shortages` (`notices.ts`). A write
 // is also refused if the writes that already wait in the partition may fill this node's heap.
 //
 // Writes that add no data (`isFreeing`), such as deletes, always pass. The library's own entries
