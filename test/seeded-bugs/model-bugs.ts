@@ -401,7 +401,7 @@ export const modelBugs: readonly SeededBug[] = [
     profile: 'quick',
     model: 'memory',
     test: 'test/node/apply/memory.test.ts',
-    places: [{ function: 'tickMemory', change: { without: 'delete' } }],
+    places: [{ function: 'expireNotices', change: { without: 'delete' } }],
   },
   {
     id: 'deletes-refused',

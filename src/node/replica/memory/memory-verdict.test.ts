@@ -18,7 +18,7 @@ interface Case extends Partial<Omit<MemoryFacts, 'figures'>> {
   readonly quota?: number;
   readonly stateBytes?: number;
   readonly spareHeapBytes?: number;
-  /** What the last verdict has left: the limit that refused writes, and the heap's steady level. */
+  /** From the last verdict: the limit that refused writes, and the heap's steady fullness. */
   readonly refusedBy?: MemoryLimit;
   readonly steady?: number;
 }
@@ -34,7 +34,7 @@ function verdictOn(given: Case): MemoryVerdict {
   const { refusedBy: nearestLimit, steady } = given;
   const last = {
     status: { ...newMemoryWatch().status, nearestLimit, isRefusing: nearestLimit !== undefined },
-    steadyLevels: Object.freeze(steady === undefined ? {} : { heap: steady }),
+    steadyFullness: Object.freeze(steady === undefined ? {} : { heap: steady }),
   };
   return memoryVerdict(last, {
     figures: { process, spareHeapBytes, stateBytes, quotaBytes: quota && stateBytes / quota },
@@ -62,11 +62,11 @@ test('writes are refused from a threshold on, and accepted just below it', () =>
     ['the heap in a snapshot', { isSnapshotting: true }, 'heap', 1.05],
     ['resident memory in a snapshot', { isSnapshotting: true }, 'resident', 1],
     ['a full heap in a snapshot', { isSnapshotting: true, refusedBy: 'heap' }, 'heap', 0.95],
-    ['a strict guard at a high level', { steady: 1.02 }, 'heap', 1],
-    ['a low steady level', { ...tolerant, steady: 0.5 }, 'heap', 1],
-    ['a steady level near 1', { ...tolerant, steady: 0.98 }, 'heap', 1.01],
-    ['a steady level above 1', { ...tolerant, steady: 1.02 }, 'heap', 1.05],
-    ['large states at any level', { ...tolerant, steady: 1.1 }, 'heap', 1.06],
+    ['a strict guard at a high fullness', { steady: 1.02 }, 'heap', 1],
+    ['a low steady fullness', { ...tolerant, steady: 0.5 }, 'heap', 1],
+    ['a steady fullness near 1', { ...tolerant, steady: 0.98 }, 'heap', 1.01],
+    ['a steady fullness above 1', { ...tolerant, steady: 1.02 }, 'heap', 1.05],
+    ['large states at any fullness', { ...tolerant, steady: 1.1 }, 'heap', 1.06],
     [
       'a raised threshold that was hit',
       { ...tolerant, steady: 1, refusedBy: 'heap' },
@@ -74,7 +74,7 @@ test('writes are refused from a threshold on, and accepted just below it', () =>
       1.015,
     ],
     ['small states', { ...small, steady: 1 }, 'heap', 1.06],
-    ['small states at a high level', { ...small, steady: 1.1 }, 'heap', 1.13],
+    ['small states at a high fullness', { ...small, steady: 1.1 }, 'heap', 1.13],
     ['small states that need more', { ...small, spareHeapBytes: 1, steady: 1 }, 'heap', 1.03],
   ];
   for (const [name, given, limit, threshold] of thresholds) {
@@ -105,7 +105,7 @@ test('the status names the fullest limit that refuses, and only a quota leaves a
   }
 });
 
-test('the steady level follows only a fullness that the writes have not caused', () => {
+test('the steady fullness follows only what the writes have not caused', () => {
   const areStatesTiny = (): boolean => true;
   const table: [string, Case, number | undefined][] = [
     ['the first measurement', { ...tolerant, heap: 1.02 }, 1.02],
@@ -121,8 +121,8 @@ test('the steady level follows only a fullness that the writes have not caused',
     ['a strict guard', { heap: 0.5 }, undefined],
     ['no guard', { guard: 'off', heap: 0.5 }, undefined],
   ];
-  for (const [name, given, level] of table)
-    assert.equal(verdictOn(given).steadyLevels.heap?.toFixed(4), level?.toFixed(4), name);
+  for (const [name, given, steady] of table)
+    assert.equal(verdictOn(given).steadyFullness.heap?.toFixed(4), steady?.toFixed(4), name);
 });
 
 test('a node without a gauge or a quota has no limit', () => {
@@ -134,5 +134,5 @@ test('a node without a gauge or a quota has no limit', () => {
     isReplaying: false,
     areStatesTiny: () => assert.fail('the partitions are not visited'),
   });
-  assert.deepEqual(verdict, { status, steadyLevels: {}, hasReserve: true });
+  assert.deepEqual(verdict, { status, steadyFullness: {}, hasReserve: true });
 });

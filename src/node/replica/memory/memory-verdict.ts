@@ -3,10 +3,10 @@
 // that 1 is where writes are normally refused, such as at 80 % of the heap's limit.
 //
 // A refusal helps only if the writes fill the memory, by growing the states of the state machines.
-// But the application's own data counts towards fullness too. So the node keeps a steady level: the
-// fullness with which it has started, or that was reached while the states were small. If that
-// level is high, the threshold is raised above 1. This tolerance is off if the application has
-// asked for the memory guard, by `memoryGuard: true`, `memoryBytesMax` or a gauge of its own.
+// But the application's own data counts towards fullness too. So the node keeps a steady fullness:
+// that with which it has started, or that was reached while the states were small. If it is high,
+// the threshold is raised above 1. This tolerance is off if the application has asked for the
+// memory guard, by `memoryGuard: true`, `memoryBytesMax` or a gauge of its own.
 
 import { fullnessMarks } from '../../../base/thresholds.ts';
 import type { MemoryLimit, MemoryStatus } from '../../shared/index.ts';
@@ -15,7 +15,7 @@ import type { MemoryWatch } from '../state/memory.ts';
 
 /** States count as small while they are known to need less than this share of a limit. */
 const smallShare = 1 / 64;
-/** How far fullness may rise above a steady level: 2.4 % of the heap. */
+/** How far fullness may rise above the steady one: 2.4 % of the heap. */
 const slack = 0.03;
 /**
  * While the states are small, no write is refused below this fullness, so the application may fill
@@ -45,7 +45,7 @@ export interface MemoryVerdict extends LastVerdict {
 }
 
 /** What a verdict leaves for the next one. */
-export type LastVerdict = Readonly<Pick<MemoryWatch, 'status' | 'steadyLevels'>>;
+export type LastVerdict = Readonly<Pick<MemoryWatch, 'status' | 'steadyFullness'>>;
 
 /** A limit of the process, and how full it is. */
 interface Measured {
@@ -57,22 +57,23 @@ interface Measured {
 export function memoryVerdict(last: LastVerdict, facts: MemoryFacts): MemoryVerdict {
   const limits = Object.entries(fullnessOf(facts.figures)) as [MemoryLimit, number][];
   limits.sort(([, one], [, other]) => other - one);
-  const steadyLevels = { ...last.steadyLevels };
+  const steadyFullness = { ...last.steadyFullness };
   if (facts.guard === 'tolerant')
     for (const [limit, fullness] of limits)
-      if (limit !== 'quota') steadyLevels[limit] = steadyLevelOf(last, facts, { limit, fullness });
+      if (limit !== 'quota')
+        steadyFullness[limit] = steadyFullnessOf(last, facts, { limit, fullness });
   const exceededLimits = limits.filter(([limit, fullness]) => {
     // A quota is exact, so its refusal can end at the same figure at which it began.
     if (limit === 'quota') return fullness >= 1;
     if (facts.guard === 'off') return false;
     const threshold =
-      facts.guard === 'strict' ? 1 : toleratedThreshold(facts, limit, steadyLevels[limit]);
+      facts.guard === 'strict' ? 1 : toleratedThreshold(facts, limit, steadyFullness[limit]);
     return fullness >= withHysteresis(last, facts, { limit, threshold });
   });
   const [nearestLimit, fullness = 0] = exceededLimits[0] ?? limits[0] ?? [];
   return {
     status: { ...facts.figures, nearestLimit, fullness, isRefusing: exceededLimits.length > 0 },
-    steadyLevels,
+    steadyFullness,
     // Beyond a quota, nothing crashes.
     hasReserve: exceededLimits.every(
       ([limit, fullness]) => limit === 'quota' || fullness < toleratedFullness,
@@ -90,21 +91,21 @@ export function isShortOfMemory({ isRefusing, nearestLimit }: MemoryStatus): boo
  * there is room. With small states it also follows the fullness across 1. Once above 1, it rises
  * further only if the states are tiny.
  */
-function steadyLevelOf(
-  { steadyLevels }: LastVerdict,
+function steadyFullnessOf(
+  { steadyFullness }: LastVerdict,
   facts: MemoryFacts,
   { limit, fullness }: Measured,
 ): number {
-  const level = steadyLevels[limit];
-  if (level === undefined || facts.isReplaying || fullness < fullnessMarks.relieved)
+  const steady = steadyFullness[limit];
+  if (steady === undefined || facts.isReplaying || fullness < fullnessMarks.relieved)
     return fullness;
-  const hasRisen = areStatesSmall(facts, limit) && fullness > level && fullness >= 1;
-  return hasRisen && (level < 1 || facts.areStatesTiny()) ? fullness : level;
+  const hasRisen = areStatesSmall(facts, limit) && fullness > steady && fullness >= 1;
+  return hasRisen && (steady < 1 || facts.areStatesTiny()) ? fullness : steady;
 }
 
-function toleratedThreshold(facts: MemoryFacts, limit: Measured['limit'], level = 0): number {
-  if (areStatesSmall(facts, limit)) return Math.max(level + slack, toleratedFullness);
-  return Math.max(1, Math.min(level + slack, toleratedFullness));
+function toleratedThreshold(facts: MemoryFacts, limit: Measured['limit'], steady = 0): number {
+  if (areStatesSmall(facts, limit)) return Math.max(steady + slack, toleratedFullness);
+  return Math.max(1, Math.min(steady + slack, toleratedFullness));
 }
 
 function areStatesSmall({ figures }: MemoryFacts, limit: Measured['limit']): boolean {

@@ -6,7 +6,7 @@ import { choice, extensible, flag, list, nothing, optional, whole } from '../../
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Topic } from '../../peers/index.ts';
-import { callInBackground, connectedIds, takesCalls } from '../../peers/index.ts';
+import { callInBackground, connectedIds, isConnected, takesCalls } from '../../peers/index.ts';
 import type { MemoryLimit } from '../../shared/index.ts';
 import { limitsIn, usesOf } from '../../shared/index.ts';
 import { isCrowded } from '../replicas.ts';
@@ -45,11 +45,27 @@ export const noticeTopic: Topic<Notice | undefined, void, Replicas> = {
   answer: (replicas, notice, from) => noteShortage(replicas, from, notice),
 };
 
+/** Called at every tick. Forgets the notices that are old, or whose nodes are gone. */
+export function expireNotices(replicas: Replicas): void {
+  const { memoryWatch, settings } = replicas;
+  const { tickCount } = replicas.node;
+  for (const [nodeId, { lastSeenTick }] of memoryWatch.shortages) {
+    const isStale = tickCount - lastSeenTick > noticeElectionsMax * settings.electionTicks;
+    const isGone = nodeId !== settings.nodeId && !isConnected(replicas.peers, nodeId);
+    if (isStale || isGone) memoryWatch.shortages.delete(nodeId);
+  }
+}
+
 /**
- * Whether the node's reserve has changed since its last notice, or it has got a replica. With many
- * partitions, the second waits for the periodic measurement.
+ * Whether a full node repeats its notice: periodically, and when its reserve has changed or it has
+ * got a replica. With many partitions, a new replica waits for the periodic measurement.
  */
-export function isNoticeOutdated(replicas: Replicas, hasReserve: boolean): boolean {
+export function isNoticeDue(
+  replicas: Replicas,
+  { hasReserve, isPeriodic }: { readonly hasReserve: boolean; readonly isPeriodic: boolean },
+): boolean {
+  if (!replicas.memoryWatch.status.isRefusing) return false;
+  if (isPeriodic) return true;
   const last = replicas.memoryWatch.shortages.get(replicas.settings.nodeId);
   const listed = last?.partitionIds;
   if (last?.hasReserve !== hasReserve) return true;
@@ -59,6 +75,7 @@ export function isNoticeOutdated(replicas: Replicas, hasReserve: boolean): boole
   );
 }
 
+/** Tells all nodes, this one included, whether this node is full. */
 export function announce(replicas: Replicas, hasReserve: boolean): void {
   const { nodeId } = replicas.settings;
   const notice = noticeOf(replicas);

@@ -39,10 +39,10 @@ export interface MemoryWatch {
   /** By node, this one included. */
   readonly shortages: Map<NodeId, Shortage>;
   /**
-   * For each limit, the fullness that the writes have not caused: the level at the start, or the
-   * level that the application's own data has reached while the states were small.
+   * For each limit, the fullness that the writes have not caused: that at the start, or what the
+   * application's own data has reached while the states were small.
    */
-  steadyLevels: Readonly<Partial<Record<'heap' | 'resident', number>>>;
+  steadyFullness: Readonly<Partial<Record<'heap' | 'resident', number>>>;
   /** What the gauge was last told. */
   phase: MemoryNeeds['phase'];
   /** The estimated size of the writes since the last measurement. */
@@ -70,7 +70,7 @@ export function newMemoryWatch(): MemoryWatch {
     machineSizes: new WeakMap(),
     cursors: {},
     shortages: new Map(),
-    steadyLevels: {},
+    steadyFullness: {},
     phase: 'writing',
     admittedBytes: 0,
     appliedEntries: 0,
