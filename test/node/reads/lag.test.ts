@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { must } from '../../../src/base/assert.ts';
 import { utf8Text } from '../../../src/base/bytes.ts';
 import { UntypedKommanderError } from '../../../src/base/errors.ts';
-import { lagLimits } from '../../../src/node/replica/lag/surveys.ts';
+import { verdictLimits } from '../../../src/node/replica/lag/lag-verdict.ts';
 import type { ReadOptions } from '../../../src/node/shared/api/calls.ts';
 import type { StateMachine } from '../../../src/ports/state-machine.ts';
 import { newContext } from '../../../src/recipes/calls/context.ts';
@@ -238,10 +238,10 @@ test('a replica that is far behind but moves makes its node unready only after a
   cluster.seat('c').disk.latencyMs = 0.9 * electionMs;
   cluster.delays.set('c', taking(cluster, 0.9 * electionMs));
   let laggingCount = 0;
-  await load(cluster, 2 * lagLimits.lastingVerdicts, () => {
+  await load(cluster, 2 * verdictLimits.lastingVerdicts, () => {
     if (isLagging(cluster, 'c') && cluster.unready() === '') laggingCount += 1;
   });
-  assert.ok(laggingCount >= 2 * lagLimits.lastingVerdicts, String(laggingCount));
+  assert.ok(laggingCount >= 2 * verdictLimits.lastingVerdicts, String(laggingCount));
   assert.equal(cluster.unready(), 'c');
 });
 

@@ -7,7 +7,7 @@
 // 1. Once per election timeout, a replica becomes a suspect if it has not applied what was known to
 //    be committed at the previous check (`expectedIndex`).
 // 2. If there are suspects, a survey asks the peers for their applied indexes.
-// 3. An election timeout later, `applySurvey` gives its verdict on each suspect: it lags if it has
+// 3. An election timeout later, `lagVerdict` decides about each suspect: it lags if it has
 //    still not reached the highest of those indexes (`missedIndex`).
 //
 // The whole node has "lasting lag" if a lagging replica applies nothing at all, or has lagged for
@@ -15,7 +15,7 @@
 
 import { flag, list, record, whole } from '../../../base/codec.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { type LogIndex, type ReplicaId, Role } from '../../../raft/types.ts';
+import { type LogIndex, Role } from '../../../raft/types.ts';
 import type { Topic } from '../../peers/index.ts';
 import { tryCallPeer } from '../../peers/index.ts';
 import { limitsIn } from '../../shared/index.ts';
@@ -29,22 +29,13 @@ import { isLagging } from '../state/lag.ts';
 import { hasSoundState, isRunning, type Partition } from '../state/partition.ts';
 import { isSwitching } from '../state/services/steps.ts';
 import type { PulseExchange } from '../state/sleep.ts';
+import { type Lagging, lagVerdict, offerVerdict, type Position } from './lag-verdict.ts';
 import { cannotStore, committedIndex, notePeerPositions, noteUnready } from './lagging-replica.ts';
 import { compareSpeeds, needsComparison } from './speeds.ts';
 
-export const lagLimits = {
+const lagLimits = {
   /** Election timeouts for the answer of a peer. */
   answerElectionTimeouts: 2,
-  /**
-   * After this many consecutive verdicts of lag on one replica, the whole node has "lasting lag",
-   * even if that replica still applies entries.
-   */
-  lastingVerdicts: 10,
-  /**
-   * Verdicts between two offers of the leadership. An offer that is not taken holds up writes for
-   * an election timeout.
-   */
-  offerVerdicts: 4,
   /** A limit for decoding, higher than the largest cluster's number of partitions. */
   partitionsMax: 1_048_576,
 } as const;
@@ -77,14 +68,6 @@ export const progressTopic: Topic<readonly PartitionId[], Progress, Replicas> = 
     hasLastingLag: replicas.lag.hasPersistentLag,
   }),
 };
-
-/** What one peer has said about one partition. */
-interface Position {
-  readonly replicaId: ReplicaId;
-  /** Undefined if the peer is connected, but has not answered in time. */
-  readonly appliedIndex: LogIndex | undefined;
-  readonly canStore: boolean;
-}
 
 interface Survey {
   readonly positions: ReadonlyMap<Partition, Position[]>;
@@ -179,31 +162,34 @@ export async function progressOf(
 function judge(replicas: Replicas, { positions, wasDegraded, hasHealthyPeer }: Survey): void {
   let hasLastingLag = false;
   for (const [partition, peers] of positions) {
-    const { lag, applyState } = partition;
-    // A peer that is slow to answer leaves the last verdict standing.
-    const indexes = peers.map(({ appliedIndex }) => appliedIndex ?? lag.missedIndex ?? 0);
-    const missedIndex = Math.max(0, ...indexes);
-    if (missedIndex <= applyState.lastApplied || !isRunning(partition)) {
+    const verdict = lagVerdict(partition.lag, {
+      lastApplied: partition.applyState.lastApplied,
+      isRunning: isRunning(partition),
+      isMigrating: isSwitching(replicas, partition),
+      peers,
+    });
+    if (verdict === undefined) {
       clearLagging(replicas, partition);
       continue;
     }
-    markLagging(replicas, partition, missedIndex);
+    markLagging(replicas, partition, verdict);
     if (!replicas.lag.isApplicationSilent) offerLeadership(replicas, partition, peers);
-    // A migration that takes longer here than on a peer says nothing about the other partitions.
-    const isMigrating = isSwitching(replicas, partition);
-    lag.isStuck = !isMigrating && applyState.lastApplied === lag.surveyedIndex;
-    if (!isMigrating)
-      hasLastingLag ||= lag.isStuck || lag.verdictCount >= lagLimits.lastingVerdicts;
+    partition.lag.isStuck = verdict.isStuck;
+    hasLastingLag ||= verdict.isLasting;
   }
   replicas.lag.hasPersistentLag = hasLastingLag;
   replicas.lag.isOutdone =
     wasDegraded && hasHealthyPeer && (hasLastingLag || cannotStore(replicas));
 }
 
-function markLagging(replicas: Replicas, partition: Partition, missedIndex: LogIndex): void {
+function markLagging(
+  replicas: Replicas,
+  partition: Partition,
+  { missedIndex, verdictCount }: Lagging,
+): void {
   const { id: partitionId, lag, applyState } = partition;
   lag.missedIndex = missedIndex;
-  lag.verdictCount += 1;
+  lag.verdictCount = verdictCount;
   if (partitionId === 0) replicas.owner.onSystemLagging();
   if (lag.verdictCount > 1) return;
   const fields = { partitionId, lastApplied: applyState.lastApplied, missedIndex };
@@ -222,29 +208,23 @@ function clearLagging(replicas: Replicas, partition: Partition): void {
   if (hasCaughtUp) observeMassEvent(replicas, { level: 'info', name: 'replica-caught-up', fields });
 }
 
-/**
- * A leader answers the nodes without a replica, and those that lag. So a leader that lags transfers
- * its leadership to a voter that is ahead. It tries once in `offerVerdicts` verdicts, taking the
- * candidates in turn. `ledCount` counts the consecutive verdicts of lag while it was the leader.
- */
 function offerLeadership(
   replicas: Replicas,
   partition: Partition,
   peers: readonly Position[],
 ): void {
   const { raft, lag, applyState } = partition;
-  // Where all nodes stall, they overtake each other by chance. Only a lag that outlasts this node's
-  // recent stalls shows that another node is doing better.
-  if (lag.verdictCount < rememberedScale(replicas, replicas.ownStalls.last)) return;
-  if (lag.verdictCount * replicas.settings.electionMs < ownTimeoutMs(replicas)) return;
-  lag.ledCount = raft.role === Role.leader ? lag.ledCount + 1 : 0;
-  const offerCount = (lag.ledCount - 1) / lagLimits.offerVerdicts;
-  if (!Number.isInteger(offerCount)) return;
-  const candidates = peers
-    .filter(({ replicaId, canStore }) => canStore && raft.confState.voters.includes(replicaId))
-    .filter(({ appliedIndex = 0 }) => appliedIndex > applyState.lastApplied)
-    .sort((a, b) => (b.appliedIndex ?? 0) - (a.appliedIndex ?? 0))
-    .map(({ replicaId }) => replicaId);
-  if (tryTransfer(replicas, partition, { candidates, attempt: offerCount }))
+  const { ledCount, offer } = offerVerdict(lag, {
+    lastApplied: applyState.lastApplied,
+    peers,
+    isLeader: raft.role === Role.leader,
+    voters: raft.confState.voters,
+    stallElections: Math.max(
+      rememberedScale(replicas, replicas.ownStalls.last),
+      ownTimeoutMs(replicas) / replicas.settings.electionMs,
+    ),
+  });
+  lag.ledCount = ledCount;
+  if (offer !== undefined && tryTransfer(replicas, partition, offer))
     logGivenAway(replicas, partition, { isLagging: true });
 }
