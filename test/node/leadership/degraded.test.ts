@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { timeoutLimits } from '../../../src/node/replica/elections/own-stalls.ts';
+import { timeoutLimits } from '../../../src/node/replica/elections/delays.ts';
 import { stallLimits } from '../../../src/node/replica/leadership/stalls.ts';
 import type { FrameItem, TransportContext } from '../../../src/ports/transport.ts';
 import type { MemoryDelivery } from '../../../src/transport/memory.ts';

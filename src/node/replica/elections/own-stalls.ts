@@ -2,17 +2,7 @@
 // in one slow command, so its own stalls tell a node how long to wait for others (`timeouts.ts`).
 
 import type { Replicas } from '../state/context.ts';
-import type { Delay } from '../state/elections.ts';
-
-export const timeoutLimits = {
-  /** The largest multiple of the configured timeout. */
-  scaleMax: 32,
-  /**
-   * A stall is remembered for so many of the timeouts that it asks for. That spans several slow
-   * writes, whose times vary widely.
-   */
-  memoryTimeouts: 4,
-} as const;
+import { noteDelay, rememberedScale, scaleAt } from './delays.ts';
 
 /**
  * Called at every tick. A write is measured in ticks, so that a pause of the process does not count
@@ -37,30 +27,6 @@ export function measureStalls(replicas: Replicas, latenessMs: number): void {
   if (syncCount !== stalls.syncCount)
     stalls.disk.scale = scaleAt(replicas, stalls.disk, node.tickCount);
   stalls.syncCount = syncCount;
-}
-
-/**
- * Notes that something has just taken `ticks`. Among delays that follow each other closely, a short
- * one only halves the scale.
- */
-export function noteDelay(replicas: Replicas, delay: Delay, ticks: number): void {
-  const { settings, node } = replicas;
-  if (2 * ticks <= settings.electionTicks) return;
-  const doublings = Math.ceil(Math.log2((2 * ticks) / settings.electionTicks));
-  const scaleMin = scaleAt(replicas, delay, node.tickCount) / 2;
-  delay.scale = Math.max(scaleMin, Math.min(2 ** doublings, timeoutLimits.scaleMax));
-  delay.endTick = node.tickCount;
-}
-
-/** The scale of a delay that ended at most one election timeout before `tick`; otherwise 1. */
-export function scaleAt({ settings }: Replicas, delay: Delay, tick: number): number {
-  return tick - delay.endTick <= settings.electionTicks ? delay.scale : 1;
-}
-
-/** The scale of a delay for as long as it is likely to recur; otherwise 1. */
-export function rememberedScale({ settings, node }: Replicas, { scale, endTick }: Delay): number {
-  const memoryTicks = timeoutLimits.memoryTimeouts * scale * settings.electionTicks;
-  return node.tickCount - endTick <= memoryTicks ? scale : 1;
 }
 
 /**

@@ -25,7 +25,7 @@ import { isTakingPart, type Peer, peerOfReplica } from '../../peers/index.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { guard, markDirty } from '../turns.ts';
-import { noteDelay, rememberedScale, scaleAt, timeoutLimits } from './own-stalls.ts';
+import { noteDelay, rememberedScale, scaleAt, timeoutLimits } from './delays.ts';
 
 /** Timeouts are drawn between one and two configured ones, so a doubled one ends after them all. */
 const yieldingScale = 2;

@@ -20,7 +20,7 @@ import {
   Role,
   type Term,
 } from '../../../raft/types.ts';
-import { rememberedScale } from '../elections/own-stalls.ts';
+import { rememberedScale } from '../elections/delays.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { newPace, type Pace } from '../state/sending/pacing.ts';
