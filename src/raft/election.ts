@@ -94,7 +94,10 @@ function checkQuorum(state: RaftState): void {
 }
 
 /** Whether a member has responded to this leader since the last quorum check. */
-export function isRecentlyActive(state: RaftState, id: ReplicaId): boolean {
+export function isRecentlyActive(
+  state: Pick<RaftState, 'id' | 'progress'>,
+  id: ReplicaId,
+): boolean {
   return id === state.id || state.progress.get(id)?.isRecentlyActive === true;
 }
 

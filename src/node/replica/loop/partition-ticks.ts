@@ -11,7 +11,7 @@
 import { forgetLeader, hasReady, isCampaignDue, shrink, tick } from '../../../raft/raft.ts';
 import { nowMs, systemTypes } from '../../shared/index.ts';
 import { nextCampaigns, queueCampaign } from '../elections/campaigns.ts';
-import { adaptTimeout } from '../elections/timeouts.ts';
+import { adaptTimeout, electionFactsOf } from '../elections/timeouts.ts';
 import { cannotStore, needsLagCheck } from '../lag/lagging-replica.ts';
 import { expireLeaderWaits } from '../leadership/leadership.ts';
 import { advanceReadmissions, noteCommitIndex } from '../membership/readmission-leader.ts';
@@ -30,11 +30,12 @@ import { guard, markDirty, unwatch, watch } from '../turns.ts';
 /** Gives a tick to the cores that are awake. */
 export function tickPartitions(replicas: Replicas): void {
   const urgentCampaigns: Partition[] = [];
+  const electionFacts = electionFactsOf(replicas);
   for (const partition of replicas.turns.tickedPartitions) {
     // A leader that falls asleep first notes its commit index, which learners must reach.
     if (reviewSleep(replicas, partition)) noteCommitIndex(partition);
     if (!takesTick(replicas, partition)) continue;
-    adaptTimeout(replicas, partition);
+    adaptTimeout(replicas, partition, electionFacts);
     // A tick that would start a campaign is put off, except in partition 0. Below, `nextCampaigns`
     // picks those that may campaign now, beginning with the partitions in which callers wait.
     if (!isCampaignDue(partition.raft)) tickCore(replicas, partition);
