@@ -22,7 +22,7 @@ export const degradedBugs: readonly SeededBug[] = [
     says: 'A leader whose entries do not arrive stays.',
     profile: 'degraded',
     seed: 3,
-    places: [{ function: 'yieldIfUnreached', change: { returns: 'undefined' } }],
+    places: [{ function: 'isUnreached', beside: 'stallVerdict', change: { returns: 'false' } }],
   },
   {
     id: 'narrow-link-is-dead',
