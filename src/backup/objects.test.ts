@@ -5,9 +5,9 @@ import { test } from 'node:test';
 import { memoryStore } from '../../test/support/memory-store.ts';
 import { newScript, objectsOf } from '../../test/support/scripted-backup.ts';
 import { block } from '../base/codec.ts';
+import { sleep } from '../base/sleep.ts';
 import { messageOf } from '../base/thrown.ts';
 import type { BackupStore, StoreCall } from '../ports/backup-store.ts';
-import { pause } from '../ports/pauses.ts';
 import {
   getObject,
   listedOnce,
@@ -27,7 +27,7 @@ async function slowStore() {
     if (link.isHanging) return new Promise(() => {});
     if (moment === 'after' || name !== 'object' || link.takenMs === 0) return;
     link.callCount += 1;
-    return pause(script.clock, link.takenMs, { signal: new AbortController().signal });
+    return sleep(script.clock, link.takenMs);
   });
   const objects = { ...objectsOf(script, store), calls: noCalls() };
   await putObject(objects, 'object', block, Uint8Array.of(7));

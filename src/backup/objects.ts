@@ -11,10 +11,10 @@ import { MalformedBytesError } from '../base/bytes.ts';
 import { type Codec, decode, encode } from '../base/codec.ts';
 import { isKommanderError, KommanderError } from '../base/errors.ts';
 import { timerMsMax } from '../base/option-table.ts';
+import { sleep } from '../base/sleep.ts';
 import { errorCodeOf, messageOf } from '../base/thrown.ts';
 import type { BackupStore, StoreCall } from '../ports/backup-store.ts';
 import type { Clock } from '../ports/clock.ts';
-import { pause } from '../ports/pauses.ts';
 import { type BackupRecord, recordCodec, recordName, recordsPrefix, sequenceIn } from './format.ts';
 import type { OpenedStore } from './stores/open.ts';
 
@@ -360,7 +360,7 @@ async function readStore<Result>(
       if (objectFailureCount === 0 && !objects.mayRetry(error, count)) throw error;
       if (objectFailureCount > 0 && isRefused) continue;
     }
-    await pause(clock, doubled(retryPauseMs.min, count - 1, retryPauseMs.max), { signal });
+    await sleep(clock, doubled(retryPauseMs.min, count - 1, retryPauseMs.max), signal);
   }
 }
 
@@ -375,7 +375,7 @@ async function callStore<Result>(objects: Objects, work: StoreOperation<Result>)
       const error = isKommanderError(cause) ? cause : storeFailed(objects, messageOf(cause), cause);
       if (!error.retryable || !objects.mayRetry(error, count)) throw error;
     }
-    await pause(clock, doubled(retryPauseMs.min, count - 1, retryPauseMs.max), { signal });
+    await sleep(clock, doubled(retryPauseMs.min, count - 1, retryPauseMs.max), signal);
   }
 }
 

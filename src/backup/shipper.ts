@@ -15,8 +15,8 @@
 
 import { must } from '../base/assert.ts';
 import { isKommanderError, type KommanderError } from '../base/errors.ts';
+import { sleep, wakeableSleep } from '../base/sleep.ts';
 import { messageOf } from '../base/thrown.ts';
-import { pause } from '../ports/pauses.ts';
 import { type Chain, type Head, isBehind, loadChain, rememberHead, tryAppend } from './chain.ts';
 import { type Cuts, forceNextCut, newCuts, recallCuts, takeNextCut } from './cuts.ts';
 import { checkDestination, needsOperator } from './destination.ts';
@@ -170,7 +170,7 @@ async function flush(shipping: Shipping): Promise<void> {
     isNew(shipping.chain?.storedCut) ||
     (failures.size > 0 && isNew(cuts.newestCut));
   cutNow(shipping);
-  while (!signal.aborted && !isFinished()) await sleep(shipping, sleepMsMax);
+  while (!signal.aborted && !isFinished()) await sleepUntilWoken(shipping, sleepMsMax);
 }
 
 function cutNow(shipping: Shipping): void {
@@ -186,7 +186,7 @@ async function keepCutting(shipping: Shipping): Promise<void> {
     const intervalMs = isCutUrgent ? failurePauseMs : shipping.settings.intervalMs;
     const remainingMs = shipping.cutMs + intervalMs - origin.clock.monotonicMs();
     if (remainingMs > 0) {
-      await sleep(shipping, Math.min(remainingMs, sleepMsMax));
+      await sleepUntilWoken(shipping, Math.min(remainingMs, sleepMsMax));
       continue;
     }
     shipping.cutMs = origin.clock.monotonicMs();
@@ -234,7 +234,7 @@ async function keepWriting(shipping: Shipping): Promise<void> {
     shipping.chain = undefined;
     for (const work of ['look', 'damage', 'verify', 'probe'] as const) failures.delete(work);
     shipping.unreadMs = undefined;
-    if (hasFailed) await pause(origin.clock, failurePauseMs, { signal });
+    if (hasFailed) await sleep(origin.clock, failurePauseMs, signal);
   }
 }
 
@@ -323,7 +323,7 @@ async function takeOver(shipping: Shipping, chain: Chain, gathered: Gathered): P
       newestCut !== undefined &&
       (newestCut.seenNumber > attemptCount || !isBehind(chain, newestCut));
     if (cuts.newestCut !== undefined && !isUsable(cuts)) cutNow(shipping);
-    while (!objects.signal.aborted && !isUsable(cuts)) await sleep(shipping, sleepMsMax);
+    while (!objects.signal.aborted && !isUsable(cuts)) await sleepUntilWoken(shipping, sleepMsMax);
     objects.signal.throwIfAborted();
     const storedCut = await checkOwnership(chain, head, must(cuts.newestCut, 'the cut is usable'));
     const missingName = await findLoss(chain);
@@ -343,7 +343,7 @@ async function writeRecords(shipping: Shipping, chain: Chain): Promise<void> {
       chain.retentionFloor === undefined &&
       !hasEndedUpload(chain)
     ) {
-      await sleep(shipping, sleepMsMax);
+      await sleepUntilWoken(shipping, sleepMsMax);
       continue;
     }
     const { size } = chain.awaitedUploads;
@@ -382,7 +382,7 @@ async function keepCheckingDestination(shipping: Shipping, chain: Chain): Promis
   const objects = { ...chain.objects, mayRetry: () => false };
   let nextWholeListingMs = -Infinity;
   for (;;) {
-    await pause(origin.clock, failures.has('look') ? failurePauseMs : lookIntervalMs, { signal });
+    await sleep(origin.clock, failures.has('look') ? failurePauseMs : lookIntervalMs, signal);
     if (signal.aborted) return;
     try {
       const nowMs = origin.clock.monotonicMs();
@@ -408,7 +408,7 @@ async function keepCheckingDestination(shipping: Shipping, chain: Chain): Promis
 /** Old bases are replaced only while a cut is written, so this forces cuts on an idle cluster. */
 async function keepRenewing({ origin, cuts }: Shipping, chain: Chain): Promise<void> {
   const { signal } = chain.objects;
-  for (; !signal.aborted; await pause(origin.clock, sleepMsMax, { signal }))
+  for (; !signal.aborted; await sleep(origin.clock, sleepMsMax, signal))
     if (cuts.unwritten.length === 0 && isRenewalDue(chain)) forceNextCut(cuts);
 }
 
@@ -416,7 +416,7 @@ async function keepRenewing({ origin, cuts }: Shipping, chain: Chain): Promise<v
 async function keepSurveying({ origin, settings, cuts }: Shipping, chain: Chain): Promise<void> {
   const { signal } = chain.objects;
   for (;;) {
-    await pause(origin.clock, surveyIntervalMs, { signal });
+    await sleep(origin.clock, surveyIntervalMs, signal);
     if (signal.aborted) return;
     chain.keepMs = Math.max(settings.keepMs, await origin.surveyMembers());
     if (!signal.aborted) renewOutdated(chain, cuts, (base) => origin.isOutdated(base));
@@ -434,8 +434,8 @@ async function keepReviewingVersions(shipping: Shipping, chain: Chain): Promise<
   // A review before the first cut can renew nothing, and would put that off by a whole interval.
   const dueMs = origin.clock.monotonicMs() + versionsIntervalMs;
   while (!signal.aborted && chain.lastCut === undefined && origin.clock.monotonicMs() < dueMs)
-    await sleep(shipping, dueMs - origin.clock.monotonicMs());
-  for (; !signal.aborted; await pause(origin.clock, versionsIntervalMs, { signal })) {
+    await sleepUntilWoken(shipping, dueMs - origin.clock.monotonicMs());
+  for (; !signal.aborted; await sleep(origin.clock, versionsIntervalMs, signal)) {
     await reviewVersions(chain, cuts, known).catch((error: unknown) => {
       const level = isKommanderError(error) ? 'debug' : 'error';
       if (!signal.aborted)
@@ -490,8 +490,14 @@ function noteFailure(shipping: Shipping, work: ShipperTask, error: unknown): voi
   wake(shipping);
 }
 
-function sleep({ origin, signal, wakeCallbacks }: Shipping, pauseMs: number): Promise<void> {
-  return pause(origin.clock, pauseMs, { signal, onWakeable: (end) => wakeCallbacks.add(end) });
+function sleepUntilWoken(
+  { origin, signal, wakeCallbacks }: Shipping,
+  pauseMs: number,
+): Promise<void> {
+  return wakeableSleep(origin.clock, pauseMs, {
+    signal,
+    onWakeable: (end) => wakeCallbacks.add(end),
+  });
 }
 
 function wake({ wakeCallbacks }: Shipping): void {

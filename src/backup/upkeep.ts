@@ -4,7 +4,7 @@
 // depends on neither, so failures are only logged. `head` is the newest record, and its `spans`
 // list the cuts that can be restored.
 
-import { pause } from '../ports/pauses.ts';
+import { sleep } from '../base/sleep.ts';
 import type { Chain, Head } from './chain.ts';
 import { recordName } from './format.ts';
 import type { Objects } from './objects.ts';
@@ -69,7 +69,7 @@ export async function runMaintenance(
    * applied it by the next iteration, the store may be full, so the next sweep runs early.
    */
   let isFloorNew = false;
-  for (; !signal.aborted; await pause(clock, pauseMs, { signal })) {
+  for (; !signal.aborted; await sleep(clock, pauseMs, signal)) {
     if (chain.head === undefined) continue;
     const wasFloorPending = chain.retentionFloor !== undefined;
     // A shorter period is how an operator frees a full store, so it must not wait for an hour.

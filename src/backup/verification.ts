@@ -5,7 +5,7 @@
 // (docs/internals/backups.md#the-destination).
 
 import { isKommanderError, type KommanderError } from '../base/errors.ts';
-import { pause } from '../ports/pauses.ts';
+import { sleep } from '../base/sleep.ts';
 import type { Chain, Head } from './chain.ts';
 import { pieceName, recordName } from './format.ts';
 import { getObject, isDamage, type Objects, probeObject } from './objects.ts';
@@ -45,7 +45,7 @@ export interface Reporting {
 export async function keepVerifying(chain: Chain, reporting: Reporting): Promise<void> {
   const { clock, signal } = chain.objects;
   for (let pauseMs: number = pauses.msMin; ;) {
-    await pause(clock, Math.max(pauses.msMin, Math.ceil(pauseMs)), { signal });
+    await sleep(clock, Math.max(pauses.msMin, Math.ceil(pauseMs)), signal);
     if (signal.aborted) return;
     const head = completeHead(chain);
     pauseMs = 0;
@@ -65,7 +65,7 @@ export async function keepProbing(chain: Chain, reporting: Reporting): Promise<v
   const { clock, signal, probe } = chain.objects;
   const objects = withRetries(chain, reporting);
   for (let turn = 0; probe !== undefined;) {
-    await pause(clock, probeLimits.intervalMs, { signal });
+    await sleep(clock, probeLimits.intervalMs, signal);
     if (signal.aborted) return;
     const head = completeHead(chain);
     if (head === undefined) continue;

@@ -2,7 +2,7 @@
 // every listener that the signal has, and more than ten cause a warning.
 
 /** An `AbortSignal`, whose type this folder does not have. */
-interface Signal {
+export interface Signal {
   readonly aborted: boolean;
   addEventListener(type: 'abort', listener: () => void): void;
   removeEventListener(type: 'abort', listener: () => void): void;

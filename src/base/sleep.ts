@@ -1,12 +1,36 @@
-// Promise wrappers for the timers of a `Clock`. None can be aborted; `ports/pauses.ts` has one that
-// can.
+// Promise wrappers for the timers of a `Clock`. Whether a wait keeps the process alive depends on
+// those timers.
 
-/** Resolves after `delayMs`. */
-export function sleep(
-  clock: { setTimer(delayMs: number, callback: () => void): unknown },
+import { onAbort, type Signal } from './on-abort.ts';
+
+export interface Timers {
+  setTimer(delayMs: number, callback: () => void): { cancel(): void };
+}
+
+/** Resolves after `delayMs`, or as soon as `signal` is aborted. A negative delay counts as 0. */
+export function sleep(clock: Timers, delayMs: number, signal?: Signal): Promise<void> {
+  if (signal !== undefined) return wakeableSleep(clock, delayMs, { signal });
+  return new Promise((resolve) => clock.setTimer(Math.max(0, delayMs), resolve));
+}
+
+/**
+ * Like `sleep`.
+ * @param onWakeable receives a function that ends the sleep
+ */
+export async function wakeableSleep(
+  clock: Timers,
   delayMs: number,
+  { signal, onWakeable }: { readonly signal: Signal; onWakeable?: (wake: () => void) => void },
 ): Promise<void> {
-  return new Promise((resolve) => clock.setTimer(delayMs, resolve));
+  if (signal.aborted) return;
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const wake = (): void => resolve();
+  const timer = clock.setTimer(Math.max(0, delayMs), wake);
+  const stopListening = onAbort(signal, wake);
+  onWakeable?.(wake);
+  await promise;
+  timer.cancel();
+  stopListening();
 }
 
 /** Resolves after the input that is already waiting has been handled. */

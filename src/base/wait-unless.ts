@@ -2,12 +2,10 @@
 // stop needs the latter, because it waits for answers of the cluster in several places, and without
 // a quorum all their time limits would add up.
 
+import type { Timers } from './sleep.ts';
+
 /** Milliseconds between two checks of the condition. */
 const pollMs = 100;
-
-interface Timers {
-  setTimer(delayMs: number, callback: () => void): { cancel(): void };
-}
 
 /**
  * Waits for `work`, but at most for `timeoutMs`. The work itself continues then, and its outcome is

@@ -12,6 +12,7 @@ export { isJson } from '../base/json-flaws.ts';
 export { onAbort } from '../base/on-abort.ts';
 export { ownOptions } from '../base/own-options.ts';
 export { type Parts, partOf } from '../base/parts.ts';
+export { sleep } from '../base/sleep.ts';
 export { waitUnless } from '../base/wait-unless.ts';
 export type { ReadOptions, WaitOptions } from '../ports/call-options.ts';
 export type { Clock, Timer } from '../ports/clock.ts';

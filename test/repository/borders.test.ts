@@ -168,6 +168,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'base/own-options',
     'base/parts',
     'base/shown-json',
+    'base/sleep',
     'base/sources',
     'base/standard-error',
     'base/wait-unless',

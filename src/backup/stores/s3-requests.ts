@@ -6,10 +6,11 @@ import * as https from 'node:https';
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { KommanderError } from '../../base/errors.ts';
 import { seededRandom } from '../../base/random.ts';
+import { sleep } from '../../base/sleep.ts';
 import { errorCodeOf, messageOf } from '../../base/thrown.ts';
 import { type S3Credentials, storedBytesMax } from '../../ports/backup-store.ts';
 import type { Clock } from '../../ports/clock.ts';
-import { backoffMs, pause } from '../../ports/pauses.ts';
+import { backoffMs } from '../../ports/pauses.ts';
 import { drawSeed } from '../../time/seed.ts';
 import type { S3Address } from './s3-address.ts';
 import { isTransientFailure, refusalText, refusesKeys, type S3Answer } from './s3-answers.ts';
@@ -82,7 +83,7 @@ export async function requestS3<Result>(link: S3Link, request: S3Request<Result>
     }
     // On the command line, there may be nothing else to keep the process alive during the pause.
     const alive = clock.keepAlive?.();
-    await pause(clock, backoffMs(seededRandom(drawSeed()), count, pauses), { signal });
+    await sleep(clock, backoffMs(seededRandom(drawSeed()), count, pauses), signal);
     alive?.cancel();
   }
 }

@@ -1,14 +1,12 @@
 // How commands and the demo wait for a cluster. Unlike the timers of a node, these keep the process
 // alive.
 
-import { setTimeout as sleep } from 'node:timers/promises';
-import { systemClock } from '../../time/system-clock.ts';
+import { sleep } from '../../base/sleep.ts';
+import { foregroundTimers, systemClock } from '../../time/system-clock.ts';
 
 /** Waits, but no longer than until `signal` fires. */
-export async function pause(waitMs: number, signal?: AbortSignal): Promise<void> {
-  await sleep(Math.max(0, waitMs), undefined, { signal }).catch((error: unknown) => {
-    if (!signal?.aborted) throw error;
-  });
+export function pause(waitMs: number, signal?: AbortSignal): Promise<void> {
+  return sleep(foregroundTimers, waitMs, signal);
 }
 
 /**

@@ -5,6 +5,7 @@
 import { type ChildProcess, spawn } from 'node:child_process';
 import { constants } from 'node:os';
 import { isKommanderError } from '../../base/errors.ts';
+import { sleep } from '../../base/sleep.ts';
 import { errorCodeOf, messageOf } from '../../base/thrown.ts';
 import type { Timer } from '../../index.ts';
 import { systemClock } from '../../time/system-clock.ts';
@@ -107,7 +108,7 @@ function stopGroup(): Promise<void> {
     const killMs = sharedTimeMs() + graceMs;
     if (!signalGroup(child?.pid, 'SIGTERM')) return;
     while (sharedTimeMs() < killMs) {
-      await new Promise<void>((resolve) => systemClock.setTimer(pollMs, resolve));
+      await sleep(systemClock, pollMs);
       if (!signalGroup(child?.pid, 0)) return;
     }
     signalGroup(child?.pid, 'SIGKILL');

@@ -2,9 +2,9 @@
 // that fails or gets no answer hides none of the others. Its last answer stands in for it, so that
 // a failure neither removes nodes nor lets a later search name replace the one that was found.
 
+import { sleep } from '../../base/sleep.ts';
 import { errorCodeOf, messageOf } from '../../base/thrown.ts';
 import type { Clock } from '../../ports/clock.ts';
-import { pause } from '../../ports/pauses.ts';
 
 /** The types of records, as the errors of Node.js spell them. */
 type RecordType = 'A' | 'Aaaa' | 'Srv' | 'Cname';
@@ -62,8 +62,8 @@ export function newLookups(): Lookups {
   return {
     async search(names, { clock, timeoutMs, signal }, lookUp) {
       const end = new AbortController();
-      const waits = { signal: AbortSignal.any([signal, end.signal]) };
-      const expired = pause(clock, timeoutMs, waits);
+      const waitSignal = AbortSignal.any([signal, end.signal]);
+      const expired = sleep(clock, timeoutMs, waitSignal);
       const poll: Poll = { last, next: new Map(), timeoutMs, expired };
       try {
         const started = [];
@@ -72,7 +72,7 @@ export function newLookups(): Lookups {
           const finding = lookUp(name, askerOf(poll, lookups));
           started.push({ lookups, finding });
           // A slow name must leave time for the later ones: all begin within half of the timeout.
-          const slow = pause(clock, timeoutMs / 2 / names.length, waits);
+          const slow = sleep(clock, timeoutMs / 2 / names.length, waitSignal);
           const found = await Promise.race([finding, slow]);
           if (signal.aborted || (found !== undefined && found.length > 0)) break;
         }

@@ -5,8 +5,9 @@
 
 import { adapterReused } from '../../base/errors.ts';
 import { type Random, seededRandom } from '../../base/random.ts';
+import { sleep, wakeableSleep } from '../../base/sleep.ts';
 import type { DiscoveredNode, Discovery, DiscoveryContext } from '../../ports/discovery.ts';
-import { backoffMs, pause } from '../../ports/pauses.ts';
+import { backoffMs } from '../../ports/pauses.ts';
 import type { Endpoint } from '../../ports/transport.ts';
 import { checkOwnEndpoint } from '../own-endpoint.ts';
 import { type AnswerOutcome, entriesMax, type KnownNodes, takeAnswer } from './known-nodes.ts';
@@ -232,7 +233,7 @@ async function keepAnnounced(open: OpenRegistry): Promise<void> {
     } catch (error) {
       pauseMs = noteFailure(open, 'announce', error);
     }
-    await pause(open.context.clock, pauseMs, {
+    await wakeableSleep(open.context.clock, pauseMs, {
       signal: open.closeController.signal,
       onWakeable: (wake) => {
         open.wakeAnnouncer = wake;
@@ -257,7 +258,7 @@ async function keepReading(open: OpenRegistry): Promise<void> {
     } catch (error) {
       pauseMs = noteFailure(open, operation, error);
     }
-    await pause(open.context.clock, pauseMs, open.closeController);
+    await sleep(open.context.clock, pauseMs, open.closeController.signal);
   }
 }
 

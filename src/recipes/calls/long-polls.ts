@@ -7,8 +7,9 @@
 // until its answer changes, and then wakes the call. The node's side is `awaitChange` in
 // `node/remote-recipes.ts`.
 
+import { sleep } from '../library.ts';
 import type { OperationCall } from '../operation.ts';
-import { type Following, ignoreFailure, type Link, pollMs, sleep } from './context.ts';
+import { type Following, ignoreFailure, type Link, pollMs } from './context.ts';
 
 /** A link that passes every call on to a node. */
 export interface RemoteLink extends Omit<Link, 'follow'> {

@@ -14,11 +14,10 @@ import {
   ignoreFailure,
   pollMs,
   send,
-  sleep,
   whileReachable,
 } from '../calls/context.ts';
 import { checkPatience } from '../calls/state-waits.ts';
-import { onAbort, type Timer, type WaitOptions } from '../library.ts';
+import { onAbort, sleep, type Timer, type WaitOptions } from '../library.ts';
 import { type ClockReading, elapsedMs, momentOf } from './moments.ts';
 import { type LeaseRequest, leaseLost, release, renew } from './table.ts';
 

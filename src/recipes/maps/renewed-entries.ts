@@ -1,7 +1,7 @@
 // An entry of a map that lives as long as its process renews it, as in a registry of services.
 
-import { type Context, ignoreFailure, send, sleep, whileReachable } from '../calls/context.ts';
-import { errorText, isKommanderError, onAbort, type WaitOptions } from '../library.ts';
+import { type Context, ignoreFailure, send, whileReachable } from '../calls/context.ts';
+import { errorText, isKommanderError, onAbort, sleep, type WaitOptions } from '../library.ts';
 import { anOption, jsonTextOf, optionsCheck } from '../operation.ts';
 import { type Key, keep, remove } from './table.ts';
 

@@ -3,11 +3,11 @@
 // released only when the run has ended.
 
 import * as v from 'valibot';
-import { pollMs, sleep } from '../calls/context.ts';
+import { pollMs } from '../calls/context.ts';
 import { waitFor } from '../calls/state-waits.ts';
 import type { Lease } from '../leases/lease.ts';
 import type { LeaseOptions } from '../leases/request.ts';
-import { errorText, onAbort } from '../library.ts';
+import { errorText, onAbort, sleep } from '../library.ts';
 import { type Lock, lockOf } from '../locks/lock.ts';
 import { optionsCheck } from '../operation.ts';
 import { announceLeaderTask } from './own-methods.ts';

@@ -3,8 +3,9 @@
 // what no command announces, and a node whose queries another node answers.
 
 import type { PartitionId, Timer } from '../../index.ts';
-import { pollMs, sleep } from '../calls/context.ts';
+import { pollMs } from '../calls/context.ts';
 import { wakeAll, wakeNamed, wakePolled } from '../calls/state-waits.ts';
+import { sleep } from '../library.ts';
 import { type AppliedCommand, appliedCommands } from './machine.ts';
 import { isReadHere } from './own-methods.ts';
 import { type NodeContext, partitionIdOf } from './partition.ts';

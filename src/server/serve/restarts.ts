@@ -5,6 +5,7 @@
 import { watchFile } from 'node:fs';
 import { resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { sleep } from '../../base/sleep.ts';
 import { forkNode, inputEnd, type NodeChild } from '../../supervisor/index.ts';
 import { systemClock as clock } from '../../time/system-clock.ts';
 import type { ServeOptions } from '../options/serve.ts';
@@ -56,7 +57,7 @@ async function keepRestarting(options: ServeOptions, file: string, say: Say): Pr
     if (early) say(`The node has ended (${reason}). It starts again after the next edit.`);
     await due;
     // Files that were saved together cause one restart.
-    await new Promise<void>((done) => clock.setTimer(isStopping ? 0 : pollMs.own, done));
+    await sleep(clock, isStopping ? 0 : pollMs.own);
     if (isStopping) return early ? 0 : code;
     say('Restarting after an edit.');
     edited = Promise.withResolvers();

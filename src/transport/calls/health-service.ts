@@ -3,9 +3,9 @@
 
 import type { ServiceImpl as Implementation } from '@connectrpc/connect';
 import { Code, ConnectError } from '@connectrpc/connect';
+import { sleep } from '../../base/sleep.ts';
 import type { NodeCalls } from '../../ports/calls.ts';
 import type { Clock } from '../../ports/clock.ts';
-import { pause } from '../../ports/pauses.ts';
 import {
   type Health,
   HealthCheckResponse_ServingStatus as ServingStatus,
@@ -39,7 +39,7 @@ export function healthService(
         const status = isKnown ? currentStatus() : ServingStatus.SERVICE_UNKNOWN;
         if (status !== sent) yield { status };
         sent = status;
-        await pause(clock, watchMs, { signal });
+        await sleep(clock, watchMs, signal);
       }
     },
   };

@@ -2,6 +2,7 @@
 // for ever in partitions where nothing is applied, no member can be changed and no leader task
 // runs.
 
+import { sleep } from '../../base/sleep.ts';
 import { nowElections } from '../../node/control/balance/reports.ts';
 import type { Layers } from '../../node/layers.ts';
 import { handLeadershipOver } from '../../node/replica/leadership/handing-over.ts';
@@ -27,9 +28,7 @@ export async function watchApplication(
         layers.replicas.lag.isApplicationSilent = false;
       });
     }
-    await new Promise<void>((resolve) =>
-      layers.settings.clock.setTimer(layers.settings.electionMs, resolve),
-    );
+    await sleep(layers.settings.clock, layers.settings.electionMs);
     if (
       silentCount === 0 ||
       silentCount % blockedElectionsMax !== 0 ||

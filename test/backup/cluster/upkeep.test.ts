@@ -5,8 +5,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { recordName } from '../../../src/backup/format.ts';
 import { openStore } from '../../../src/backup/stores/open.ts';
+import { sleep } from '../../../src/base/sleep.ts';
 import { checkBackup } from '../../../src/offline/backup/restorable-times.ts';
-import { pause } from '../../../src/ports/pauses.ts';
 import { systemClock } from '../../../src/time/system-clock.ts';
 import { opened, write } from '../../support/backups.ts';
 import { backupOf, findingAt, settingsFor, textsAt } from '../../support/continuous-backups.ts';
@@ -50,9 +50,7 @@ test('a full store is freed while a partition without snapshots needs a new base
   let basesMax = Infinity;
   // A sweep takes longer than an upload takes to fail.
   const inner = memoryStore((call) =>
-    call === 'list' && basesMax < Infinity
-      ? pause(cluster.time, 50, new AbortController())
-      : undefined,
+    call === 'list' && basesMax < Infinity ? sleep(cluster.time, 50) : undefined,
   );
   const baseCount = (): number =>
     [...inner.objects.keys()].filter((name) => name.includes('-p1-')).length;
