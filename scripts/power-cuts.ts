@@ -9,6 +9,7 @@ import { join } from 'node:path';
 import process from 'node:process';
 import { parseArgs } from 'node:util';
 import { seededRandom } from '../src/base/random.ts';
+import { messageOf } from '../src/base/thrown.ts';
 import {
   type Cluster,
   formCluster,
@@ -132,7 +133,7 @@ function mustRun(command: string, ...parameters: readonly string[]): void {
 }
 
 function giveUp(error: unknown): never {
-  const reason = error instanceof Error ? error.message : String(error);
+  const reason = messageOf(error);
   process.stderr.write(`power-cuts: needs Linux, root and loop devices: ${reason}\n`);
   process.exit(exitCode.impossible);
 }
@@ -176,7 +177,7 @@ function readArguments(): Arguments {
       help,
     };
   } catch (error) {
-    process.stderr.write(`power-cuts: ${error instanceof Error ? error.message : String(error)}\n`);
+    process.stderr.write(`power-cuts: ${messageOf(error)}\n`);
     process.exit(exitCode.misused);
   }
 }

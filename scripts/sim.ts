@@ -9,6 +9,7 @@ import process from 'node:process';
 import { setImmediate } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
+import { messageOf } from '../src/base/thrown.ts';
 import { encodeCrashReport } from '../src/node/replica/crash-reports/crash-report-file.ts';
 import {
   addCoverage,
@@ -116,10 +117,6 @@ function parsed<Values>(parse: () => Values): Values {
   } catch (error) {
     return fail(`${messageOf(error)}\n${usage}`);
   }
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : JSON.stringify(error);
 }
 
 function budgetMs(option: 'minutes' | 'cpu-minutes'): number {

@@ -59,7 +59,7 @@ export function problemOf(thrown: unknown): Problem {
     const causes = causesOf(thrown);
     return {
       name: truncatedName(name) ?? 'Error',
-      message: messageOf(thrown).slice(0, problemLimits.messageLengthMax),
+      message: messageWithCausesOf(thrown).slice(0, problemLimits.messageLengthMax),
       code: truncatedName(code),
       refusal: truncatedName(details?.refusal),
       ...(fields && { fields }),
@@ -147,7 +147,7 @@ function causesOf(thrown: unknown): Cause[] {
   return causes;
 }
 
-function messageOf(thrown: unknown): string {
+function messageWithCausesOf(thrown: unknown): string {
   const { message = thrown, cause } = Object(thrown) as { message?: unknown; cause?: unknown };
   const texts = [String(message)];
   let next = cause as { message?: unknown; cause?: unknown } | undefined;

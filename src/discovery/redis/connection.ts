@@ -3,6 +3,7 @@
 // all in one slot.
 
 import { isIP } from 'node:net';
+import { messageOf } from '../../base/thrown.ts';
 import { passwordsOf } from '../registry/options.ts';
 import {
   type Advice,
@@ -191,10 +192,6 @@ function redirectTargetOf(error: unknown, from: URL): URL | undefined {
   if (host !== '') url.hostname = isIP(host) === 6 ? `[${host}]` : host;
   url.port = port;
   return url;
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : '';
 }
 
 /** Advice for errors. */

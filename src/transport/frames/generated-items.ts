@@ -7,6 +7,7 @@
 import { create, fromBinary, type MessageInitShape, toBinary } from '@bufbuild/protobuf';
 import { MalformedBytesError } from '../../base/bytes.ts';
 import { type ErrorDetails, isErrorCode, isErrorDetails } from '../../base/errors.ts';
+import { messageOf } from '../../base/thrown.ts';
 import type { FrameItem, ProposeResponseItem } from '../../ports/transport.ts';
 import type { PeerMessage, Snapshot } from '../../raft/types.ts';
 import {
@@ -117,7 +118,7 @@ function parse(bytes: Uint8Array): GeneratedItem {
     return fromBinary(FrameItemSchema, bytes, { readUnknownFields: false });
   } catch (error) {
     // The library throws several kinds of errors; all of them are about the bytes.
-    throw new MalformedBytesError(error instanceof Error ? error.message : String(error));
+    throw new MalformedBytesError(messageOf(error));
   }
 }
 

@@ -8,6 +8,7 @@
 // nodes join and leave. `world.coverage` counts the situations that the run has reached.
 
 import { isKommanderError } from '../../../base/errors.ts';
+import { messageOf } from '../../../base/thrown.ts';
 import { hasLeft } from '../../../node/control/gossip/roster.ts';
 import { lacksMachine } from '../../../node/replica/index.ts';
 import { checkNodeInvariants, checkReplicaInvariants } from '../../../node/replica/invariants.ts';
@@ -131,7 +132,7 @@ function checkNode({ host }: NodeProcess, replicas: Replicas, partition?: Partit
     if (partition === undefined) checkNodeInvariants(replicas);
     else checkReplicaInvariants(replicas, partition);
   } catch (error) {
-    const what = `${host.nodeId}: ${error instanceof Error ? error.message : String(error)}`;
+    const what = `${host.nodeId}: ${messageOf(error)}`;
     throw new ViolationError('The invariants of a node hold', what, partition?.id, error);
   }
 }
