@@ -1,5 +1,6 @@
 // A checked row of an import, and the compact form in which a temporary file keeps it.
 
+import { hasSameItems } from '../../base/same-items.ts';
 import type { Row } from './cells.ts';
 
 /** A row with what an import must know of it. */
@@ -32,8 +33,7 @@ type PackedRow = readonly [
 export function packed(rows: readonly SourceRow[]): PackedBlock {
   let before: readonly string[] = [];
   return rows.map(({ line, hash, digest, bytes, key, values, columns, objection, isJoined }) => {
-    const isAlike =
-      columns.length === before.length && columns.every((name, at) => name === before[at]);
+    const isAlike = hasSameItems(columns, before);
     before = columns;
     return isAlike && objection === undefined && !isJoined
       ? [line, hash, digest, bytes, key, values]

@@ -3,6 +3,7 @@
 
 import { must } from '../../base/assert.ts';
 import { invalidArgument } from '../../base/errors.ts';
+import { hasSameItems } from '../../base/same-items.ts';
 import { reasonOf } from '../../services/commands/thrown.ts';
 import type { SqlRow } from '../api.ts';
 import { parameterNames } from '../numbered-parameters.ts';
@@ -40,8 +41,7 @@ export function shapeFor({ sql, parameters }: Step, shapes: Shapes): Shape {
 /** The rows of a statement as objects. */
 export function objectsOf({ columns, rows }: StepResult, shape: Shape): SqlRow[] {
   if (rows.length === 0) return [];
-  const known = shape.rows?.columns;
-  if (known?.length !== columns.length || known.some((name, at) => name !== columns[at]))
+  if (!hasSameItems(columns, shape.rows?.columns))
     shape.rows = { columns, rowOf: rowMaker(columns) };
   return rows.map(must(shape.rows, 'it was just made').rowOf) as SqlRow[];
 }
