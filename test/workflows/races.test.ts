@@ -4,8 +4,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { defineWorkflow, type Flow } from '../../src/workflows/index.ts';
+import { pathLengthMax } from '../../src/workflows/worker/races/traces.ts';
 import { Replay } from '../../src/workflows/worker/replay.ts';
-import { pathLengthMax } from '../../src/workflows/worker/traces.ts';
 import { reached, sharedStage, withoutHooks } from './support.ts';
 
 const stage = sharedStage();

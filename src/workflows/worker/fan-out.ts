@@ -28,7 +28,7 @@ export class FanOut<Item, Result> {
     if (this.#items.length === 0) return [];
     const loops: Promise<void>[] = [];
     while (this.#hasNext() && this.#isBelowLimit()) loops.push(this.#work());
-    // The loops are awaited so that the promise tracer (`tracer.ts`) sees who waits for the items.
+    // The loops are awaited so that the tracer (`races/tracer.ts`) sees who waits for the items.
     await Promise.all([this.#ending.promise, ...loops]);
     return this.#results;
   }

@@ -9,8 +9,8 @@ import { hasEffect, isUndo, undoPrefix } from '../service/entries.ts';
 import { accountsOf, reasonOf } from '../service/remaining-effects.ts';
 import { isSameValue } from '../service/values.ts';
 import type { Invocation } from './invocation.ts';
+import { isUnheard } from './races/traces.ts';
 import type { Task } from './tasks.ts';
-import { isUnheard } from './traces.ts';
 
 /** One name is enough to refuse a retry, and a few tell the operator where to look. */
 const sequelsMax = 10;

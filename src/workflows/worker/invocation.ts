@@ -24,6 +24,7 @@ import type { Script } from '../service/views.ts';
 import { ExtraItems } from './extra-items.ts';
 import { Guards } from './guards.ts';
 import { SignalWaits } from './races/signal-waits.ts';
+import { Tracer } from './races/tracer.ts';
 import type { HistoryEntry, Records } from './records.ts';
 import { catchUnhandled } from './rounds.ts';
 import { isUnderWay, RunSources } from './run-sources.ts';
@@ -37,7 +38,6 @@ import {
   type RequestedTask,
   type Task,
 } from './tasks.ts';
-import { Tracer } from './tracer.ts';
 
 /** Beyond these, a run fails. */
 export const taskLimits = {

@@ -12,7 +12,7 @@ import { endsAlike } from '../history-check.ts';
 import type { Invocation } from '../invocation.ts';
 import type { Replay } from '../replay.ts';
 import { hasLost, type RequestedTask, signalsOf, type Task } from '../tasks.ts';
-import { hasCodeBehind, standingOf } from '../traces.ts';
+import { hasCodeBehind, standingOf } from './traces.ts';
 
 /** Sets the reason for being stuck, if there is one. Call it before the next write. */
 export async function checkHeldSignals(link: Link, replay: Replay): Promise<void> {

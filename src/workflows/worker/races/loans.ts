@@ -12,8 +12,8 @@ import { type Change, sizeOf } from '../../service/entries.ts';
 import { storableCopy } from '../../service/values.ts';
 import type { Records } from '../records.ts';
 import { type RequestedTask, signalsOf, type Task } from '../tasks.ts';
-import type { Tracer } from '../tracer.ts';
-import { isLost, lastUseOf, standingOf, type Trace } from '../traces.ts';
+import type { Tracer } from './tracer.ts';
+import { isLost, lastUseOf, standingOf, type Trace } from './traces.ts';
 
 /** A signal that the function may not have seen. */
 export interface Loan {

@@ -6,9 +6,9 @@ import { test } from 'node:test';
 import type { Listening } from '../../service/state.ts';
 import { Records } from '../records.ts';
 import type { RequestedTask, Task } from '../tasks.ts';
-import { type PendingResult, Tracer } from '../tracer.ts';
-import { newTrace } from '../traces.ts';
 import { SignalWaits, yieldRoundsMax } from './signal-waits.ts';
+import { type PendingResult, Tracer } from './tracer.ts';
+import { newTrace } from './traces.ts';
 
 /** What a function does, and what happens to it. Each outcome begins a round. */
 class Scene {

@@ -12,9 +12,9 @@ import type { Listening } from '../../service/state.ts';
 import { isSameValue, storableCopy } from '../../service/values.ts';
 import type { Records } from '../records.ts';
 import { hasLost, type RequestedTask, signalsOf, type Task } from '../tasks.ts';
-import type { Tracer } from '../tracer.ts';
-import { hasCodeBehind, isLost, lastUseOf, standingOf } from '../traces.ts';
 import { Loans } from './loans.ts';
+import type { Tracer } from './tracer.ts';
+import { hasCodeBehind, isLost, lastUseOf, standingOf } from './traces.ts';
 
 /** For how many outcomes a wait lets older signals go first, so that it does not wait for ever. */
 export const yieldRoundsMax = 100;

@@ -9,11 +9,11 @@
 // without the hooks traces only the promises of `flow` (the workflow's API) and those derived from
 // them by `then`.
 
-import { must } from '../../base/assert.ts';
-import { type Sources, useSources } from '../../base/sources.ts';
+import { must } from '../../../base/assert.ts';
+import { type Sources, useSources } from '../../../base/sources.ts';
+import { catchUnhandled, microtasksDrained, runAsOwner, runningOwner } from '../rounds.ts';
 import { Microtask } from './microtask.ts';
 import { type Caller, callerOf, PromiseHooks } from './promise-hooks.ts';
-import { catchUnhandled, microtasksDrained, runAsOwner, runningOwner } from './rounds.ts';
 import { isUnused, newTrace, standingOf, type Trace } from './traces.ts';
 
 /** The promise of a step or wait, and what settles it. */
