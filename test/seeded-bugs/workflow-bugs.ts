@@ -378,7 +378,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'The writes of workers pass however full the heap is.',
     profile: 'swarm',
     model: 'workflow-limits',
-    seed: 5,
+    seed: 29,
     places: [
       { function: 'announce', beside: 'noteShortage', change: { first: 'hasReserve = true;' } },
     ],
