@@ -9,6 +9,7 @@ import { removePathSync } from '../ports/file-system.ts';
 import type { Connection } from './connection.ts';
 import { type Files, freeBytesOf, isDiskFullError } from './files.ts';
 import { asPrecaution, fullError } from './health.ts';
+import type { Checkpoints } from './log-checkpoints.ts';
 import { walLimits } from './log-limits.ts';
 import type { WriteAheadLog } from './write-ahead-log.ts';
 
@@ -22,6 +23,7 @@ interface Committing {
   readonly files: Files;
   readonly connection: Connection;
   readonly log: WriteAheadLog;
+  readonly checkpoints: Checkpoints;
 }
 
 /** Commits the open transaction. @throws the failure of the connection, as from a full disk */
@@ -37,7 +39,7 @@ export function commitIfCheckpointFits(database: Committing): void {
 }
 
 /** @returns a file that holds the checkpoint's space, if the commit could take that */
-function claimSpace({ files, connection, log }: Committing): number | undefined {
+function claimSpace({ files, connection, log, checkpoints }: Committing): number | undefined {
   const pageCount = log.pragma('page_count');
   const growthBytes = pageCount * log.pageBytes - log.fileBytes();
   if (growthBytes <= 0) return undefined;
@@ -50,7 +52,7 @@ function claimSpace({ files, connection, log }: Committing): number | undefined 
   );
   if (growthBytes + cachedBytesMax <= freeBytes) return undefined;
   if (growthBytes > freeBytes) {
-    const rollback = log.afterRollback();
+    const rollback = checkpoints.afterRollback();
     const wasMissing = growthBytes > freeBytes + rollback.freedBytes;
     // If the space was missing before, rows may still be deleted, and the log's usual size be used.
     const isHarmless =

@@ -97,9 +97,9 @@ export class DatabaseFile implements OwnStore {
     return this.#database;
   }
 
-  /** See `WriteAheadLog.prepareSnapshot`. A restore may be running, so this opens no database. */
+  /** See `Checkpoints.prepareSnapshot`. A restore may be running, so this opens no database. */
   prepareSnapshot(): Promise<unknown> | undefined {
-    return this.#database?.log.prepareSnapshot();
+    return this.#database?.checkpoints.prepareSnapshot();
   }
 
   /** The database, whose file is created if there is none. @throws APPLY_FAILED, NODE_CLOSED */
@@ -332,7 +332,7 @@ export class DatabaseFile implements OwnStore {
     this.#instance.outcomes = noOutcomes();
     // The disk is full, but after a checkpoint, commits can reuse the space that the write-ahead
     // log already has.
-    if (!isLock) void database.log.checkpoint();
+    if (!isLock) void database.checkpoints.run();
     return isLock;
   }
 

@@ -23,11 +23,11 @@ const gainBytesMin = 1_048_576;
  * @returns the database, whose state in memory is read again from the file
  */
 export function rolledBack(failed: OpenDatabase): OpenDatabase {
-  const { connection, logId, log } = failed;
+  const { connection, logId, checkpoints } = failed;
   const { raw } = connection;
   connection.failure = undefined;
   if (raw.isTransaction) raw.exec('ROLLBACK');
-  log.noteRollback();
+  checkpoints.noteRollback();
   if (raw.prepare("SELECT 1 FROM pragma_database_list WHERE name = 'source'").get() !== undefined)
     raw.exec('DETACH source');
   raw.exec('PRAGMA foreign_keys = ON');

@@ -433,9 +433,9 @@ export class SqliteStore implements ServiceStore {
 
   /** @throws DISK_FULL, which like damage fails only this snapshot */
   async *#snapshot(): AsyncGenerator<Uint8Array> {
-    const { log, files } = (await this.#file.attached()) ?? this.#file.created();
+    const { log, snapshots, files } = (await this.#file.attached()) ?? this.#file.created();
     try {
-      yield* log.snapshot();
+      yield* snapshots.read();
     } catch (cause) {
       const isRefused = isFull(cause, files);
       if (isRefused || isLocked(cause) || !log.isAttached()) {

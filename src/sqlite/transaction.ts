@@ -286,10 +286,10 @@ export class Transaction {
   }
 
   #rollBack(): void {
-    const { connection, own, log } = this.#database;
+    const { connection, own, checkpoints } = this.#database;
     connection.failure = undefined;
     if (connection.raw.isTransaction) connection.step('ROLLBACK');
-    log.noteRollback();
+    checkpoints.noteRollback();
     own.reload();
   }
 
@@ -369,12 +369,12 @@ export class Transaction {
   }
 
   #beginStall(): void {
-    const { connection, log } = this.#database;
+    const { connection, checkpoints } = this.#database;
     this.#catchUp();
     if (connection.failure !== undefined) return;
     this.diskFullWait = this.#awaitCommit();
     // The next attempt can then use the space that the write-ahead log already has.
-    void log.checkpoint();
+    void checkpoints.run();
   }
 
   /**

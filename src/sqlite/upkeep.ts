@@ -9,6 +9,7 @@ import { checkPages, diskForFullRead } from './copies.ts';
 import { type Health, isDamage, isFull } from './health.ts';
 import type { OpenDatabase } from './open-database.ts';
 import { cacheKibFor, cacheLimits } from './page-cache.ts';
+import { rewriteFile } from './rewrite.ts';
 
 export const upkeepLimits = {
   tickMs: 1_000,
@@ -42,7 +43,7 @@ export const upkeepLimits = {
 type Home = Pick<StoreHome, 'clock' | 'scanDueMs'> & Partial<Pick<StoreHome, 'stores'>>;
 
 export class Upkeep {
-  readonly #database: Pick<OpenDatabase, 'connection' | 'log' | 'files'>;
+  readonly #database: Pick<OpenDatabase, 'connection' | 'log' | 'checkpoints' | 'files'>;
   readonly #health: Health;
   readonly #home: Home;
   readonly #clock: Clock;
@@ -81,7 +82,7 @@ export class Upkeep {
    * @returns a promise, which never rejects, while a database is being rewritten
    */
   shrink(bytesMax: number = upkeepLimits.rewriteBytesMax): Promise<void> | undefined {
-    const { connection, log } = this.#database;
+    const { connection, log, checkpoints } = this.#database;
     if (this.#shrinking !== undefined || connection.failure !== undefined) return undefined;
     const freeCount = log.pragma('freelist_count');
     if (freeCount < upkeepLimits.freePagesMin) return undefined;
@@ -90,9 +91,9 @@ export class Upkeep {
     const hasAutoVacuum = log.pragma('auto_vacuum') > 0;
     if (hasAutoVacuum ? freeShare < 1 / 8 : freeShare < 1 / 4 || log.usedBytes() > bytesMax)
       return undefined;
-    this.#shrinking = (hasAutoVacuum ? this.#releaseFreePages() : log.rewrite())
+    this.#shrinking = (hasAutoVacuum ? this.#releaseFreePages() : rewriteFile(log))
       .then(
-        () => void log.checkpoint(),
+        () => void checkpoints.run(),
         (error: unknown) => {
           this.#shrinkDueMs = this.#clock.monotonicMs() + upkeepLimits.scanPauseMs;
           this.#noteError(error);
@@ -109,7 +110,7 @@ export class Upkeep {
   }
 
   #tick(): void {
-    const { connection, log } = this.#database;
+    const { connection, log, checkpoints } = this.#database;
     if (connection.failure !== undefined) return;
     this.#timer = this.#clock.setTimer(upkeepLimits.tickMs, () => this.#tick());
     const nowMs = this.#clock.monotonicMs();
@@ -121,7 +122,7 @@ export class Upkeep {
     } catch (error) {
       this.#noteError(error);
     }
-    log.checkpointIfLong();
+    checkpoints.runIfLong();
     const dueMs = Math.max(this.#scanDueMs, this.#home.scanDueMs ?? 0);
     if (nowMs >= dueMs && !this.#health.isDamaged) void this.#scan(nowMs);
   }
@@ -155,7 +156,7 @@ export class Upkeep {
   }
 
   async #releaseFreePages(): Promise<void> {
-    const { connection, log } = this.#database;
+    const { connection, log, checkpoints } = this.#database;
     for (;;) {
       await nextTurn(this.#clock);
       // While the applying of entries is paused, this write must wait too.
@@ -165,7 +166,7 @@ export class Upkeep {
       // An open transaction is that of a split or merge, which calls `shrink` again when it ends.
       if (connection.raw.isTransaction || log.pragma('freelist_count') === 0) return;
       connection.raw.exec(`PRAGMA incremental_vacuum(${upkeepLimits.pagesPerTurn})`);
-      log.noteCommit();
+      checkpoints.noteCommit();
     }
   }
 

@@ -11,6 +11,7 @@ import { Connection } from './connection.ts';
 import { inlineDisk } from './disk.ts';
 import type { Files } from './files.ts';
 import { fullError, isFull } from './health.ts';
+import { Checkpoints } from './log-checkpoints.ts';
 import { writeLogAgain } from './log-frames.ts';
 import { walLimits, walSettings } from './log-limits.ts';
 import { WriteAheadLog } from './write-ahead-log.ts';
@@ -35,9 +36,10 @@ async function checkpointed(
     `${walSettings(files).join(';')}; PRAGMA journal_mode = WAL; CREATE TABLE t (a)`,
   );
   const log = new WriteAheadLog(files, connection);
+  const checkpoints = new Checkpoints(log);
   function write(bytes: number): void {
     connection.raw.exec(`INSERT INTO t VALUES (zeroblob(${bytes}))`);
-    log.noteCommit();
+    checkpoints.noteCommit();
   }
   t.after(async () => {
     await log.close();
@@ -46,23 +48,23 @@ async function checkpointed(
   });
   write(300_000);
   const size = () => log.runExclusive(async () => statSync(`${path}-wal`).size);
-  await log.checkpoint();
-  return { log, size, files, connection, write };
+  await checkpoints.run();
+  return { log, checkpoints, size, files, connection, write };
 }
 
 test('a log that grows during its checkpoint stays longer, until the writes end', async (t) => {
-  const { log, size } = await checkpointed(t, 40_000);
-  log.checkpointIfLong();
+  const { checkpoints, size } = await checkpointed(t, 40_000);
+  checkpoints.runIfLong();
   assert.equal(await size(), small.busyBytesMax);
-  log.checkpointIfLong();
+  checkpoints.runIfLong();
   assert.equal(await size(), small.usualBytes);
 });
 
 test('the log of a large database stays longer too, until the writes end', async (t) => {
-  const { log, size } = await checkpointed(t, 0, { ...small, busyShare: 0.5 });
+  const { log, checkpoints, size } = await checkpointed(t, 0, { ...small, busyShare: 0.5 });
   assert.equal(await size(), log.fileBytes() / 2);
-  log.checkpointIfLong();
-  log.checkpointIfLong();
+  checkpoints.runIfLong();
+  checkpoints.runIfLong();
   assert.equal(await size(), small.usualBytes);
 });
 
@@ -104,29 +106,29 @@ function rowCountOf({ path }: Files): unknown {
 }
 
 test('the space of a transaction that was rolled back is freed without a checkpoint', async (t) => {
-  const { log, files, connection, write } = await checkpointed(t, 0);
+  const { checkpoints, files, connection, write } = await checkpointed(t, 0);
   write(10);
   spill(connection);
   connection.raw.exec('ROLLBACK');
-  log.noteRollback();
+  checkpoints.noteRollback();
   assert.equal(statSync(`${files.path}-wal`).size, small.usualBytes);
   assert.equal(rowCountOf(files), 2);
 });
 
 test('a rollback keeps what another program has committed since the last own commit', async (t) => {
-  const { log, files, connection } = await checkpointed(t, 0);
+  const { checkpoints, files, connection } = await checkpointed(t, 0);
   refuseCheckpoints(t, files);
   commitFromOutside(t, files);
   const { size } = statSync(`${files.path}-wal`);
   spill(connection);
   connection.raw.exec('ROLLBACK');
-  log.noteRollback();
+  checkpoints.noteRollback();
   assert.equal(statSync(`${files.path}-wal`).size, size);
   assert.equal(rowCountOf(files), 2);
 });
 
 test('a rollback keeps the commits behind a frame that has no salt', async (t) => {
-  const { log, files, connection } = await checkpointed(t, 0);
+  const { checkpoints, files, connection } = await checkpointed(t, 0);
   refuseCheckpoints(t, files);
   commitFromOutside(t, files);
   const descriptor = fs.openSync(`${files.path}-wal`, 'r+');
@@ -134,36 +136,36 @@ test('a rollback keeps the commits behind a frame that has no salt', async (t) =
   fs.closeSync(descriptor);
   spill(connection);
   connection.raw.exec('ROLLBACK');
-  log.noteRollback();
+  checkpoints.noteRollback();
   assert.equal(rowCountOf(files), 2);
 });
 
 test('a long commit at the end of a checkpoint gets the next one without further writes', async (t) => {
-  const { log, size, connection } = await checkpointed(t, 0);
+  const { checkpoints, size, connection } = await checkpointed(t, 0);
   spill(connection);
   connection.raw.exec('COMMIT');
   // The commit finds the checkpoint that has just let it continue.
-  t.mock.method(log, 'checkpoint', async () => {}, { times: 1 });
-  log.noteCommit();
+  t.mock.method(checkpoints, 'run', async () => {}, { times: 1 });
+  checkpoints.noteCommit();
   assert.ok((await size()) > small.busyBytesMax);
-  log.checkpointIfLong();
+  checkpoints.runIfLong();
   assert.ok((await size()) <= small.busyBytesMax);
 });
 
 test('a checkpoint that finds no space gets that of a command which was undone', async (t) => {
-  const { log, size, files, connection, write } = await checkpointed(t, 0);
+  const { checkpoints, size, files, connection, write } = await checkpointed(t, 0);
   refuseCheckpoints(t, files);
   spill(connection);
   connection.raw.exec('ROLLBACK');
   write(10);
-  await log.checkpoint();
+  await checkpoints.run();
   assert.ok((await size()) < small.usualBytes);
   assert.equal(rowCountOf(files), 2);
 });
 
 for (const isHeld of [false, true])
   test(`a transaction that cannot commit gets the space of a log ${isHeld ? 'once its reader has gone' : 'that is copied'}`, async (t) => {
-    const { log, size, files, connection, write } = await checkpointed(t, 0);
+    const { log, checkpoints, size, files, connection, write } = await checkpointed(t, 0);
     const reader = new Connection(files.path);
     t.after(() => reader.close());
     if (isHeld) reader.raw.exec('BEGIN; SELECT count(*) FROM t');
@@ -177,9 +179,9 @@ for (const isHeld of [false, true])
     };
     const sizeAfterAttempt = async (): Promise<number> => {
       connection.raw.exec('BEGIN IMMEDIATE; INSERT INTO t VALUES (1)');
-      await log.checkpoint();
+      await checkpoints.run();
       connection.raw.exec('ROLLBACK');
-      log.noteRollback();
+      checkpoints.noteRollback();
       return await size();
     };
     write(1_000_000);
@@ -205,13 +207,13 @@ function mockFs(t: TestContext, name: 'statfsSync' | 'writeSync', replacement?: 
 
 test('where the space for a checkpoint is missing, only a transaction that adds pages is refused', async (t) => {
   const database = await checkpointed(t, 0);
-  const { log, files, connection } = database;
+  const { checkpoints, files, connection } = database;
   refuseCheckpoints(t, files);
   let bavail = 1_500_000;
   mockFs(t, 'statfsSync', () => ({ bavail, bsize: 1, blocks: 1 }));
   spill(connection);
   commitIfCheckpointFits(database);
-  log.noteCommit();
+  checkpoints.noteCommit();
   bavail = 500_000;
   connection.raw.exec('BEGIN; DELETE FROM t WHERE rowid = 1');
   commitIfCheckpointFits(database);
@@ -274,11 +276,11 @@ test('a small transaction on a tight disk writes no file to hold space', async (
 });
 
 test('a rollback leaves the pages alone that another program has written to the log', async (t) => {
-  const { log, size, files } = await checkpointed(t, 0);
+  const { checkpoints, size, files } = await checkpointed(t, 0);
   const other = new Connection(files.path);
   t.after(() => other.close());
   spill(other);
-  log.noteRollback();
+  checkpoints.noteRollback();
   await size();
   other.raw.exec('COMMIT');
   assert.equal(other.raw.prepare('PRAGMA integrity_check').get()?.integrity_check, 'ok');
@@ -299,10 +301,10 @@ test('a log is written again unchanged, but not while another program writes it'
 });
 
 test('a start writes only the commits of a log again, and frees the space behind them', async (t) => {
-  const { log, files, connection, write } = await checkpointed(t, 0);
+  const { checkpoints, files, connection, write } = await checkpointed(t, 0);
   // These commits are left behind the next reset.
   for (let count = 0; count < 3; count++) write(10);
-  await log.checkpoint();
+  await checkpoints.run();
   const writes = mockFs(t, 'writeSync');
   const writtenBytes = (): number => {
     writes.resetCalls();

@@ -15,6 +15,7 @@ import type { Incident, SlowWork } from '../../src/services/incidents.ts';
 import { instanceOf } from '../../src/services/machine.ts';
 import { Connection } from '../../src/sqlite/connection.ts';
 import { type Database, sqlite } from '../../src/sqlite/index.ts';
+import { Checkpoints } from '../../src/sqlite/log-checkpoints.ts';
 import { walLimits } from '../../src/sqlite/log-limits.ts';
 import { migratorLimits } from '../../src/sqlite/migrations/migrator.ts';
 import { remoteLimits } from '../../src/sqlite/migrations/remote.ts';
@@ -318,14 +319,16 @@ test('the commit of a process stays if the disk is full just after it', async (t
 });
 
 test('checkpoints wait for a switch, and one that follows keeps it', async (t) => {
-  const commits = t.mock.method(WriteAheadLog.prototype, 'noteCommit');
+  const measurings = t.mock.method(WriteAheadLog.prototype, 'logBytes');
+  const commits = t.mock.method(Checkpoints.prototype, 'noteCommit');
   await using replica = await filled();
-  const log = commits.mock.calls[0]?.this as WriteAheadLog;
+  const log = measurings.mock.calls[0]?.this as WriteAheadLog;
+  const checkpoints = commits.mock.calls[0]?.this as Checkpoints;
   let checkpointing: Promise<unknown> | undefined;
   let versionAtTurn: Promise<number> | undefined;
   during(t, 'DROP TABLE', () => {
     versionAtTurn = log.runExclusive(() => versionOf(replica));
-    checkpointing = log.checkpoint();
+    checkpointing = checkpoints.run();
   });
   await replica.switchTo(2);
   await checkpointing;

@@ -24,11 +24,11 @@ export async function dryRunInProcess(
   // The seed decides `'now'` and `random()`. A dry run has no log entry, so it gets a dummy.
   const seed = { seed: '', timeMs: database.own.summary.header.timeMs };
   if (!isLast && database.log.hasSpaceForCopies() && (await tryOnCopy(job, checks, seed))) return;
-  // `log` is SQLite's write-ahead log. If the dry run fills the disk, the checkpoint that frees its
-  // space must have little to copy.
-  await database.log.checkpoint();
+  // If the dry run fills the disk, the checkpoint of SQLite's write-ahead log that frees its space
+  // must have little to copy.
+  await database.checkpoints.run();
   // `runExternalWrite` makes entries and WAL checkpoints wait while the child process writes.
-  await database.log.runExternalWrite(() =>
+  await database.checkpoints.runExternalWrite(() =>
     inPlace(job, seed, (remote) =>
       remote.runStages(dryRunStages(checks, { isCopy: false }), job.onStep),
     ),
@@ -65,8 +65,8 @@ async function tryOnCopy(job: Job, checks: DryRunChecks, seed: MigrationSeed): P
     });
   };
   try {
-    // `runOnOtherFiles` makes the closing of the database wait for this work.
-    await log.runOnOtherFiles(async () => {
+    // `track` makes the closing of the database wait for this work.
+    await log.track(async () => {
       try {
         await work();
       } finally {

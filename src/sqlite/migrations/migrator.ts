@@ -313,7 +313,7 @@ export class Migrator {
 
   async #tryInline(database: Opened, checks: DryRunChecks): Promise<void> {
     const { to } = checks.span;
-    const { connection, log } = database;
+    const { connection, log, checkpoints } = database;
     // The write-ahead log sets `writePause` while this connection must not write.
     while (log.writePause !== undefined) await log.writePause;
     database.transaction.commit();
@@ -327,7 +327,7 @@ export class Migrator {
       this.#file.noteFailure(connection);
       throw error;
     } finally {
-      if (connection.failure === undefined) log.noteRollback();
+      if (connection.failure === undefined) checkpoints.noteRollback();
     }
   }
 

@@ -56,10 +56,9 @@ interface Rehearsal {
  */
 export function switchRemotely(job: Job, switchEntry: SwitchEntry): Promise<void> {
   const { database, span, onStep } = job;
-  const { connection, own, versions, log } = database;
-  // `log` is SQLite's write-ahead log. `runExternalWrite` makes entries and WAL checkpoints wait
-  // while the child process writes.
-  return log.runExternalWrite(async () => {
+  const { connection, own, versions, checkpoints } = database;
+  // `runExternalWrite` makes entries and SQLite's checkpoints wait while the child process writes.
+  return checkpoints.runExternalWrite(async () => {
     const rehearsal = runRehearsal(job, switchEntry);
     const { secret } = rehearsal.summary.header;
     const seed = { seed: seedOf(switchEntry.entry, 0, secret), timeMs: rehearsal.timeMs };

@@ -173,7 +173,7 @@ export class Session {
  * it waits only briefly.
  */
 export async function awaitGap(
-  { files, log }: OpenDatabase,
+  { files, checkpoints }: OpenDatabase,
   { isRead, isSlow }: { readonly isRead: () => boolean; readonly isSlow: boolean },
   signal: AbortSignal,
 ): Promise<void> {
@@ -186,5 +186,5 @@ export async function awaitGap(
   }
   if (!mayWait()) return;
   const waitMs = isSlow ? sessionLimits.checkpointMs : sessionLimits.briefGapMs;
-  await Promise.race([log.checkpoint(), sleep(systemClock, waitMs)]);
+  await Promise.race([checkpoints.run(), sleep(systemClock, waitMs)]);
 }

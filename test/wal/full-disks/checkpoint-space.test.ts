@@ -10,6 +10,7 @@ import { Connection } from '../../../src/sqlite/connection.ts';
 import { inlineDisk } from '../../../src/sqlite/disk.ts';
 import type { Files } from '../../../src/sqlite/files.ts';
 import { isFull, isPrecaution } from '../../../src/sqlite/health.ts';
+import { Checkpoints } from '../../../src/sqlite/log-checkpoints.ts';
 import { walSettings } from '../../../src/sqlite/log-limits.ts';
 import { WriteAheadLog } from '../../../src/sqlite/write-ahead-log.ts';
 import { smallDisk } from '../../support/disk-faults.ts';
@@ -34,19 +35,20 @@ for (const [where, cacheKib] of [
       raw.exec(`PRAGMA temp_store = MEMORY; ${insert}`);
       connection.setCache(cacheKib);
       const log = new WriteAheadLog(files, connection);
+      const checkpoints = new Checkpoints(log);
       t.after(() => log.close());
       // The checkpoint needs 2 MiB, and the transaction 4.
       disk.fill(roomMib * mib);
       raw.exec('BEGIN IMMEDIATE; UPDATE t SET bytes = randomblob(length(bytes)) WHERE rowid < 5');
       // The triggers of a service's tables count this.
       connection.changedPageCount = (4 * mib) / log.pageBytes;
-      const commit = (): void => commitIfCheckpointFits({ files, connection, log });
+      const commit = (): void => commitIfCheckpointFits({ files, connection, log, checkpoints });
       if (roomMib === 7) commit();
       else assert.throws(commit, (error) => isFull(error, files));
       // A start goes on without a replica that waits for this reason.
       assert.equal(isPrecaution(connection.failure), roomMib === 5);
       if (raw.isTransaction) raw.exec('ROLLBACK');
-      log.noteRollback();
+      checkpoints.noteRollback();
       assert.equal(raw.prepare('PRAGMA wal_checkpoint(TRUNCATE)').get()?.busy, 0);
       assert.ok(!readdirSync(disk.path).includes('a.sqlite-space'));
     });
