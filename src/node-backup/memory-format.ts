@@ -17,6 +17,7 @@ import {
   versioned,
   whole,
 } from '../base/codec.ts';
+import { hasSameItems } from '../base/same-items.ts';
 import { partitionCountMax } from '../cluster/hash-ranges.ts';
 import { mapCodec } from '../cluster/map-format.ts';
 import type { PartitionMap } from '../cluster/partition-map.ts';
@@ -97,19 +98,15 @@ export function changedMeta(former: Remembered, next: Remembered): Map<string, U
   const meta = new Map<string, Uint8Array>();
   if (next.summary !== former.summary)
     meta.set(metaKeys.backup, encode(stored.summary, next.summary));
-  if (!areSame(former.maps, next.maps))
+  if (!hasSameItems(former.maps, next.maps))
     meta.set(metaKeys.backupMaps, encode(stored.maps, next.maps));
   const endAt = next.cuts === former.cuts ? 0 : Math.max(former.cuts.length, next.cuts.length);
   for (let at = 0; at < endAt; at += cutsPerPage) {
     const page = next.cuts.slice(at, at + cutsPerPage);
-    if (!areSame(former.cuts.slice(at, at + cutsPerPage), page))
+    if (!hasSameItems(former.cuts.slice(at, at + cutsPerPage), page))
       meta.set(pageKey(at / cutsPerPage), encode(stored.page, page.map(packCut)));
   }
   return meta;
-}
-
-function areSame<Value>(one: readonly Value[], other: readonly Value[]): boolean {
-  return one.length === other.length && one.every((value, at) => value === other[at]);
 }
 
 function pageKey(page: number): string {

@@ -9,6 +9,7 @@
 import type { Gathered, Memory, Stamp } from '../backup/memory.ts';
 import { flag, optional, record, text, whole } from '../base/codec.ts';
 import { isKommanderError } from '../base/errors.ts';
+import { wakeableSleep } from '../base/sleep.ts';
 import type { PartitionMap } from '../cluster/partition-map.ts';
 import type { Api } from '../node/api/index.ts';
 import { roundTripLimits } from '../node/control/index.ts';
@@ -21,7 +22,6 @@ import {
 } from '../node/peers/index.ts';
 import { enqueueCommit, partitionOf } from '../node/replica/index.ts';
 import { limitsOf, nowMs } from '../node/shared/index.ts';
-import { pause } from '../ports/pauses.ts';
 import type { NodeId } from '../ports/transport.ts';
 import { noteDestinationVerified } from './destination-check.ts';
 import { compareStamps, mapsOf, mergeMemory, noteSummary, rememberCut } from './memory.ts';
@@ -167,7 +167,7 @@ export function shipperMemory(api: Api, continuous: Continuous): Memory {
       const durable =
         syncing ?? enqueueCommit(replicas, system).finally(() => (syncing = undefined));
       syncing = durable;
-      await pause(settings.clock, syncMsMax, {
+      await wakeableSleep(settings.clock, syncMsMax, {
         signal,
         onWakeable: (end) => void durable.then(end),
       });

@@ -3,8 +3,6 @@
 import { doubled } from '../base/backoff.ts';
 import type { Random } from '../base/random.ts';
 
-export { wakeableSleep as pause } from '../base/sleep.ts';
-
 /**
  * The pause after `failureCount` failures in a row. It begins at `msMin` and doubles with every
  * further failure, up to `msMax`. Its second half is random, so that nodes do not retry at the same

@@ -1,8 +1,8 @@
 // Lets a program wait until its node is ready, by the rule of `verdict.ts`.
 
 import { KommanderError, withoutEffect } from '../../../base/errors.ts';
+import { wakeableSleep } from '../../../base/sleep.ts';
 import { few } from '../../../base/wording.ts';
-import { pause } from '../../../ports/pauses.ts';
 import { otherMembers, refusalAmong } from '../../peers/index.ts';
 import { isOfAbsentMachine, lacksMachine } from '../../replica/index.ts';
 import type { WaitOptions } from '../../shared/index.ts';
@@ -36,7 +36,7 @@ export async function waitForReady(api: Api, options: WaitOptions | undefined): 
       });
     }
     const pauseMs = settings.tickMs * Math.ceil(replicas.partitions.size / partitionsPerTick);
-    await pause(settings.clock, Math.min(pauseMs, restMs(api, limits)), { signal });
+    await wakeableSleep(settings.clock, Math.min(pauseMs, restMs(api, limits)), { signal });
   }
 }
 
