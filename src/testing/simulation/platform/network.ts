@@ -34,6 +34,7 @@ import {
 } from '../../../transport/protocol/handshake.ts';
 import { joined } from '../../snapshot-bytes.ts';
 import type { Coverage } from '../plan/coverage.ts';
+import { checksumPaddingOf } from './checksum-padding.ts';
 import type { ProcessClock } from './process-clock.ts';
 
 /** `silent`: frames vanish unnoticed. `cut`: the connection is reset, and cannot be made. */
@@ -271,7 +272,8 @@ function transportOf(network: Network, nodeId: NodeId, clock: ProcessClock): Tra
       if (connection === undefined || connection.bytesOnTheWay > outboxBytesMax) return false;
       if (!passesLaneFault(network, connection, lane, frame)) return true;
       const { frames, oversizedCount } = port.encoder.encode(frame);
-      for (const encoded of frames) dispatch(network, connection, lane, encoded);
+      const paddingBytes = checksumPaddingOf(frame.items) / frames.length;
+      for (const encoded of frames) dispatch(network, connection, { lane, encoded, paddingBytes });
       return oversizedCount === 0;
     },
     ask: (endpoint, request) =>
@@ -488,16 +490,17 @@ function hasPayload(item: FrameItem): boolean {
 function dispatch(
   network: Network,
   connection: Connection,
-  lane: Lane,
-  encoded: EncodedFrame,
+  sent: { readonly lane: Lane; readonly encoded: EncodedFrame; readonly paddingBytes: number },
 ): void {
+  const { lane, encoded, paddingBytes } = sent;
   const { random, time, coverage } = network;
   const { from, to } = connection;
   const link = linkOf(network, from.nodeId, to.nodeId);
   const { quality } = link;
   if (link.state !== 'up' || happens(random, quality.loss)) return;
   const now = time.monotonicMs();
-  link.freeAtMs = Math.max(link.freeAtMs, now) + encoded.byteLength / quality.bytesPerMs;
+  link.freeAtMs =
+    Math.max(link.freeAtMs, now) + (encoded.byteLength + paddingBytes) / quality.bytesPerMs;
   if (link.freeAtMs - now > keepAliveMs) {
     // The queue delays the PING beyond its timeout, so the connection is closed and its queue is
     // lost.
