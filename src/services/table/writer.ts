@@ -1,8 +1,14 @@
 // Encodes a value for a snapshot, as a table with one row per object, whose cells are the object's
-// keys and values. It writes chunks ("pieces") of bounded size and work, even within one row or
-// cell. Rows are numbered breadth first, so equal values give equal bytes. The writer also records
-// the graph of the rows, which gives the digest, and the path of a part that is not data.
-// docs/internals/stored-formats.md#typed-machines describes the format.
+// keys and values. Rows are numbered breadth first, so equal values give equal bytes. The writer
+// also records the graph of the rows, which gives the digest, and the path of a part that is not
+// data. docs/internals/stored-formats.md#typed-machines describes the format.
+//
+// The output is divided in two independent ways:
+// - A *line* is what a reader parses at once. It ends between two rows, once its *size* is reached.
+//   Line breaks are part of the stored bytes.
+// - A *chunk* is what the writer yields at once, so that other work can run. It ends anywhere, even
+//   within a cell, once it has enough bytes or has taken enough *work*. It leaves no trace in the
+//   stored bytes.
 
 import { isObject } from '../../base/plain-object.ts';
 import { Hash, sliceLength, tags } from '../data/hash.ts';
@@ -35,8 +41,21 @@ export interface WrittenTable {
   readonly keyLists: KeyLists;
 }
 
-/** A line ends after about this many characters, so that a reader can take it at once. */
-const lineSize = 65_536;
+/** Size estimates the characters of a line. Each cell counts this, plus the length of its text. */
+const cellSize = 4;
+/** The row that brings a line to this size is its last. */
+const fullLineSize = 65_536;
+
+// Work estimates the time that a chunk's bytes do not show, in the unit of `Rows.workCount`.
+
+/** Finding the row number of an object. */
+const referenceWork = 4;
+/** Reading a row whose cells all come at once. */
+const shortRowWork = 1;
+/** Reading one batch of the cells of a longer row. */
+const batchWork = 256;
+/** A chunk ends after this much work, or after `pieceBytes`, whichever comes first. */
+const chunkWork = stepWork * referenceWork;
 
 interface Writer {
   readonly text: TableText;
@@ -45,17 +64,17 @@ interface Writer {
   readonly graph: Graph;
   readonly rowNumbers: Rows;
   readonly keyLists: KeyLists;
-  /** The size of the present line: the characters of its texts, and 4 for each cell. */
-  size: number;
-  /** Counts references and batches, which may take longer than their bytes show. */
-  workCount: number;
-  /** The present piece ends when `workCount` plus the work of `rowNumbers` reaches this value. */
-  workEnd: number;
+  /** The size of the present line so far. */
+  lineSize: number;
+  /** The work since the table began, without that of `rowNumbers`. */
+  ownWork: number;
+  /** The present chunk ends when `totalWorkOf` reaches this value. */
+  chunkWorkEnd: number;
 }
 
 /**
- * The table of a value, in pieces that the caller may keep. Some pieces may be empty. If the value
- * changes between two pieces, the table has only some of the changes, but can still be read.
+ * The table of a value, in chunks that the caller may keep. Some chunks may be empty. If the value
+ * changes between two chunks, the table has only some of the changes, but can still be read.
  *
  * @param rows supplies the rows from a capture (a copy), instead of from `root` itself
  * @throws NotDataError with the path
@@ -68,15 +87,15 @@ export function* tableOf(root: unknown, rows?: Rows): Steps<WrittenTable> {
     graph: newGraph(),
     rowNumbers: rows ?? new RowNumbers(keyLists),
     keyLists,
-    size: 0,
-    workCount: 0,
-    workEnd: 4 * stepWork,
+    lineSize: 0,
+    ownWork: 0,
+    chunkWorkEnd: chunkWork,
   };
   const { text, graph, rowNumbers } = writer;
   text.writeAscii('[1');
   if (isObject(root)) {
     text.writeReference(rowNumbers.numberOf(root));
-    writer.size += 4;
+    writer.lineSize += cellSize;
   } else if (isLongText(root)) yield* writeLongText(writer, root);
   else writePrimitive(writer, root);
   let largest: object | undefined;
@@ -93,7 +112,7 @@ export function* tableOf(root: unknown, rows?: Rows): Steps<WrittenTable> {
   return { byteLength: text.takenBytes, graph, rememberedCount, largest, keyLists };
 }
 
-/** The most that `smallTableOf` takes, as `Writer.size` counts. Such a table has one line. */
+/** The largest size that `smallTableOf` takes. Such a table has one line. */
 export const smallSizeMax = 8_192;
 const smallText = new TableText();
 
@@ -109,7 +128,7 @@ export function smallTableOf(root: unknown): Uint8Array | undefined {
   // The list grows while it is walked.
   for (const { cells } of rows)
     for (const cell of cells) {
-      size += typeof cell === 'string' ? cell.length + 4 : 4;
+      size += sizeOf(cell);
       if (size > smallSizeMax || typeof cell === 'function' || typeof cell === 'symbol')
         return undefined;
       if (typeof cell !== 'object' || cell === null || numbers.has(cell)) continue;
@@ -154,11 +173,11 @@ function* writeRows(writer: Writer): Steps<object | undefined> {
           writeReference(writer, cell);
         } else if (isLongText(cell)) yield* writeLongText(writer, cell);
         else writePrimitive(writer, cell);
-        if (isPieceFull(writer)) yield takePiece(writer);
+        if (isChunkFull(writer)) yield takeChunk(writer);
       }
       count += length;
-      writer.workCount += row.rest === undefined ? 1 : 256;
-      if (isPieceFull(writer)) yield takePiece(writer);
+      writer.ownWork += row.rest === undefined ? shortRowWork : batchWork;
+      if (isChunkFull(writer)) yield takeChunk(writer);
     }
     endRow(writer);
     if (row.rest !== undefined && count > largestCount) [largest, largestCount] = [object, count];
@@ -170,19 +189,27 @@ function isLongText(value: unknown): value is string {
   return typeof value === 'string' && value.length > sliceLength;
 }
 
-function isPieceFull({ text, workCount, rowNumbers, workEnd }: Writer): boolean {
-  return text.length >= pieceBytes || workCount + rowNumbers.workCount >= workEnd;
+function sizeOf(cell: unknown): number {
+  return typeof cell === 'string' ? cellSize + cell.length : cellSize;
 }
 
-function takePiece(writer: Writer): Uint8Array {
-  writer.workEnd = writer.workCount + writer.rowNumbers.workCount + 4 * stepWork;
+function totalWorkOf({ ownWork, rowNumbers }: Writer): number {
+  return ownWork + rowNumbers.workCount;
+}
+
+function isChunkFull(writer: Writer): boolean {
+  return writer.text.length >= pieceBytes || totalWorkOf(writer) >= writer.chunkWorkEnd;
+}
+
+function takeChunk(writer: Writer): Uint8Array {
+  writer.chunkWorkEnd = totalWorkOf(writer) + chunkWork;
   return writer.text.take();
 }
 
 function beginRow(writer: Writer, object: object, { kind }: Row): void {
   const { text, hash } = writer;
-  const isNewLine = writer.size >= lineSize;
-  if (isNewLine) writer.size = 0;
+  const isNewLine = writer.lineSize >= fullLineSize;
+  if (isNewLine) writer.lineSize = 0;
   text.writeAscii(isNewLine ? ']\n[["' : ',["');
   hash.reset();
   const protection = writer.rowNumbers.protectionOf(object);
@@ -207,20 +234,20 @@ function writeReference(writer: Writer, object: object): void {
   writer.text.writeReference(rowNumber);
   writer.graph.edges.push(rowNumber);
   writer.hash.addWord(tags.object);
-  writer.size += 4;
-  writer.workCount += 4;
+  writer.lineSize += cellSize;
+  writer.ownWork += referenceWork;
 }
 
 function writePrimitive(writer: Writer, value: unknown): void {
   checkPrimitive(value);
   writer.text.writePrimitive(value);
   writer.hash.addPrimitive(value);
-  writer.size += typeof value === 'string' ? value.length + 4 : 4;
+  writer.lineSize += sizeOf(value);
 }
 
 function* writeLongText(writer: Writer, value: string): Steps {
   const { text, hash } = writer;
-  writer.size += value.length + 4;
+  writer.lineSize += sizeOf(value);
   hash.textLength(value.length);
   text.writeAscii(',"');
   let writtenEnd = 0;
@@ -231,7 +258,7 @@ function* writeLongText(writer: Writer, value: string): Steps {
     const cut = (value.codePointAt(end - 1) as number) > 0xffff ? end - 1 : end;
     text.writeRaw(JSON.stringify(value.slice(writtenEnd, cut)).slice(1, -1));
     writtenEnd = cut;
-    if (isPieceFull(writer)) yield takePiece(writer);
+    if (isChunkFull(writer)) yield takeChunk(writer);
   }
   text.writeAscii('"');
 }
@@ -239,15 +266,16 @@ function* writeLongText(writer: Writer, value: string): Steps {
 function* writeBytes(writer: Writer, bytes: Uint8Array): Steps {
   const { text, hash } = writer;
   const { length } = bytes;
-  const stepBytes = (3 * sliceLength) / 4;
+  // Base64 gives four digits for three bytes, so these bytes give one slice of text.
+  const sliceBytes = (3 * sliceLength) / 4;
   text.writeAscii(',"');
-  writer.size += 4;
-  for (let from = 0; from < length; from += stepBytes) {
-    const digits = Buffer.from(bytes.subarray(from, from + stepBytes)).toString('base64');
+  writer.lineSize += cellSize;
+  for (let from = 0; from < length; from += sliceBytes) {
+    const digits = Buffer.from(bytes.subarray(from, from + sliceBytes)).toString('base64');
     hash.addCharacters(digits, 0, digits.length);
     text.writeRaw(digits);
-    writer.size += digits.length;
-    if (isPieceFull(writer)) yield takePiece(writer);
+    writer.lineSize += digits.length;
+    if (isChunkFull(writer)) yield takeChunk(writer);
   }
   text.writeAscii('"');
 }
