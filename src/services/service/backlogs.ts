@@ -1,14 +1,16 @@
 // Computes consumer lag, for `kommander explain` and the metrics. A consumer is a named subscriber
 // whose progress the cluster stores. Its backlog says how far it is behind in one replica's journal
-// (its stored events). A position is the number of a record in that journal. `header.marks` is the
-// journal's metadata, with each consumer's acknowledged positions, one for each range of key
-// hashes.
+// (its stored events).
+//
+// A position is the number of a record in that journal. `header.marks` is the journal's metadata,
+// with each consumer's acknowledged positions, one for each range of key hashes. A block is a run
+// of `blockLength` positions, for which the journal keeps a sum of bytes (`journal-tally.ts`).
 
 import { isBlocking, journalBoundsOf } from './journal.ts';
 import { asReader } from './journal-readers.ts';
 import { type Consumer, consumerIn, isJournalUpgraded } from './journal-watermarks.ts';
 import { failedName } from './message-formats.ts';
-import type { ServiceStore } from './store.ts';
+import type { JournalTable, ServiceStore } from './store.ts';
 import type { Version } from './versions.ts';
 
 export interface Backlog {
@@ -56,12 +58,16 @@ function lagOf(
   if (isOvertaken) return { ...noLag, fullness: 1, isOvertaken };
   const position = Math.min(lowest, lastPosition);
   const [pending] = journal.recordsAfter(position, 'event');
-  const later = journal.tally.laterBlocks(position);
-  const bytes = journal.eventBytes(position, later.after) + later.bytes;
   return {
     pendingSinceMs: pending?.timeMs,
-    fullness: bytes / journalBoundsOf(version).bytesMax,
+    fullness: eventBytesAfter(journal, position) / journalBoundsOf(version).bytesMax,
     isOvertaken,
     isBlocking: isBlocking(store, version, consumer),
   };
+}
+
+/** Reads only the rest of the block that has `position`. The later blocks are summed already. */
+function eventBytesAfter(journal: JournalTable, position: number): number {
+  const { after: lastPositionOfBlock, bytes: laterBytes } = journal.tally.laterBlocks(position);
+  return journal.eventBytes(position, lastPositionOfBlock) + laterBytes;
 }
