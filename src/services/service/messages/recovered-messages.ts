@@ -7,22 +7,13 @@
 // really lost. Those are not run, but kept as failed messages (dead letters), because only an
 // administrator knows what was done about them meanwhile.
 
-import type { AnyDefinition } from '../../definition.ts';
-import { encodeValue } from '../formats.ts';
 import { journalBoundsOf } from '../journal.ts';
 import { upgradeMarks } from '../journal-watermarks.ts';
-import { type LostMessage, lostInRecovery, type RecoveryStep } from '../message-formats.ts';
+import { lostInRecovery, type RecoveryStep } from '../message-formats.ts';
 import { isReceived, noMessageMarks } from '../message-watermarks.ts';
 import type { Versions } from '../versions.ts';
 import { type Arrival, type Fault, keep, runMessage } from './delivery.ts';
-
-/**
- * A service that repairs itself after a recovery names a command under this key of its definition.
- * Its lost messages run at once, and then that command runs for each of its keys, with `{ key,
- * hasLostWrites }`. The service must be keyed and in memory. Only the service of the workflows uses
- * this.
- */
-const afterRecoveryKey = Symbol.for('kommander.afterRecovery');
+import { afterRecoveryOf, canRunUnparsed, runForEachKey } from './self-repair.ts';
 
 const lostFault: Fault = { code: lostInRecovery, details: undefined, text: undefined };
 
@@ -45,37 +36,4 @@ export function applyRecovery(arrival: Arrival, versions: Versions, step: Recove
   }
   if (commandName !== undefined && step.hasLostWrites !== undefined)
     runForEachKey(arrival, commandName, step);
-}
-
-function afterRecoveryOf(definition: AnyDefinition): string | undefined {
-  return Reflect.get(definition, afterRecoveryKey) as string | undefined;
-}
-
-/**
- * A command's input schema runs on the leader that sends the message, never while an entry is
- * applied. So a message that needs a schema cannot run here. It is kept as failed, for an
- * administrator to retry.
- */
-function canRunUnparsed(
-  { version }: Arrival,
-  { command: commandName, refusal }: LostMessage,
-): boolean {
-  const operation = version.commands.get(commandName);
-  return operation !== undefined && (refusal !== undefined || !operation.options?.input);
-}
-
-function runForEachKey(arrival: Arrival, commandName: string, step: RecoveryStep): void {
-  const { store, version, entry } = arrival;
-  if (!version.commands.has(commandName)) return;
-  const { timeMs } = store.header;
-  const { hasLostWrites, isRestore } = step;
-  // The order of a map's keys depends on the partition's splits and merges, so they are sorted.
-  const keys = [...(store.state as ReadonlyMap<string, unknown>).keys()].sort();
-  for (const [at, key] of keys.entries()) {
-    const input = encodeValue({ key, hasLostWrites, ...(isRestore && { isRestore }) });
-    arrival.run(
-      { version, entry, ordinal: step.messages.length + at, key, timeMs },
-      { key, id: commandName, dueMs: timeMs, command: commandName, input },
-    );
-  }
 }
