@@ -1,19 +1,20 @@
-// What a recovery does for a service that repairs itself (see `recovered-messages.ts`).
+// A service may repair itself after a recovery (`recovered-messages.ts`), instead of leaving that
+// to an administrator. Its lost messages then run at once, and afterwards its *repair command* runs
+// for each of its keys. Only the service of the workflows does this.
 
-import type { AnyDefinition } from '../../definition.ts';
 import { encodeValue } from '../formats.ts';
 import type { LostMessage, RecoveryStep } from '../message-formats.ts';
+import type { Version } from '../versions.ts';
 import type { Arrival } from './delivery.ts';
 
-/**
- * A service that repairs itself after a recovery names a command under this key of its definition.
- * Its lost messages run at once, and then that command runs for each of its keys, with `{ key,
- * hasLostWrites }`. The service must be keyed and in memory. Only the service of the workflows uses
- * this.
- */
+/** The state of such a service, which must be keyed and in memory. */
+type KeyedState = ReadonlyMap<string, unknown>;
+
+/** Under this key, the definition of such a service has the name of its repair command. */
 const afterRecoveryKey = Symbol.for('kommander.afterRecovery');
 
-export function afterRecoveryOf(definition: AnyDefinition): string | undefined {
+/** Undefined if the service does not repair itself. */
+export function repairCommandOf({ definition }: Version): string | undefined {
   return Reflect.get(definition, afterRecoveryKey) as string | undefined;
 }
 
@@ -30,13 +31,18 @@ export function canRunUnparsed(
   return operation !== undefined && (refusal !== undefined || !operation.options?.input);
 }
 
-export function runForEachKey(arrival: Arrival, commandName: string, step: RecoveryStep): void {
+/**
+ * Runs the repair command for each key, with `{ key, hasLostWrites, isRestore? }`. Does nothing
+ * before the last step of the recovery, or if the partition's version lacks the command.
+ */
+export function repairEachKey(arrival: Arrival, commandName: string, step: RecoveryStep): void {
   const { store, version, entry } = arrival;
-  if (!version.commands.has(commandName)) return;
-  const { timeMs } = store.header;
   const { hasLostWrites, isRestore } = step;
+  const isLastStep = hasLostWrites !== undefined;
+  if (!isLastStep || !version.commands.has(commandName)) return;
+  const { timeMs } = store.header;
   // The order of a map's keys depends on the partition's splits and merges, so they are sorted.
-  const keys = [...(store.state as ReadonlyMap<string, unknown>).keys()].sort();
+  const keys = [...(store.state as KeyedState).keys()].sort();
   for (const [at, key] of keys.entries()) {
     const input = encodeValue({ key, hasLostWrites, ...(isRestore && { isRestore }) });
     arrival.run(
