@@ -45,7 +45,8 @@ import {
 } from '../world.ts';
 import { delayedWal } from './delayed-wal.ts';
 import { entranceOptions } from './entrances.ts';
-import { logListeners, machineOptions, noteMembers, noteSkipToCheckpoint } from './machines.ts';
+import { logListeners, noteMembers, noteSkipToCheckpoint } from './log-listeners.ts';
+import { machineOptions } from './machines.ts';
 import { releaseOptions } from './releases.ts';
 import { skipIfOrdered, tryOrderSkip } from './skip-operator.ts';
 

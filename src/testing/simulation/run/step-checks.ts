@@ -24,7 +24,7 @@ import { noteStage } from '../checks/range-stages.ts';
 import { checkMaps, checkSourceKept, checkSplitKept } from '../checks/ranges.ts';
 import { checkSessionTable, noteSessionWrite } from '../checks/sessions.ts';
 import { checkSleep } from '../checks/sleep.ts';
-import { noteLogOnly } from '../processes/machines.ts';
+import { noteLogOnly } from '../processes/log-listeners.ts';
 import {
   afterMachineFailure,
   isInjectedCorruption,
