@@ -8,6 +8,7 @@
 
 import { must } from '../../../base/assert.ts';
 import { invalidArgument } from '../../../base/errors.ts';
+import type { Random } from '../../../base/random.ts';
 import type { NodeOptions } from '../../../node/shared/api/options.ts';
 import type { MachineFactory, StateMachine } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
@@ -21,8 +22,16 @@ import { type MachineStore, newMachineStore } from '../platform/machine-store.ts
 import { lastAppliedPosition } from '../records/applied-order.ts';
 import type { MachineName } from '../records/names.ts';
 import { partitionRecord } from '../records/safety.ts';
-import { type MachineFate, watchedMachine } from '../records/watched-machine.ts';
+import { type MachineFate, type WatchOptions, watchedMachine } from '../records/watched-machine.ts';
 import { isFixed, type NodeProcess, type World } from '../world.ts';
+
+/** The replica for which a machine is made. */
+interface Replica {
+  readonly nodeProcess: NodeProcess;
+  readonly partitionId: PartitionId;
+  /** The user's machine. */
+  readonly inner: StateMachine;
+}
 
 /** The options that give a new process its machines. */
 export function machineOptions(
@@ -47,34 +56,82 @@ export function machineOptions(
 }
 
 function machineOf(world: World, nodeProcess: NodeProcess, partitionId: PartitionId): StateMachine {
-  const { settings, coverage, invariant } = world;
-  const { nodeId } = nodeProcess.host;
-  const streamName = `${nodeId} ${nodeProcess.number} ${partitionId}`;
-  const random = randomStreamOf(settings.seed, `machine ${streamName}`);
   const { order } = partitionRecord(world.safety, partitionId);
+  const { nodeId } = nodeProcess.host;
   const inner = world.activeModel?.machine(partitionId, nodeId) ?? world.makeMachine(partitionId);
   if (inner.openReplicaStore !== undefined)
     throw invalidArgument(
       'stateMachine',
       "a simulation has no real disk for openReplicaStore(); give it a machine in memory, with machines: 'onDisk'",
     );
+  const replica: Replica = { nodeProcess, partitionId, inner };
+  const watched = watchedMachine({
+    inner,
+    order,
+    ...storeOptions(world, replica),
+    ...rangeOptions(world, replica),
+    ...delayOptions(world, replica),
+    ...snapshotOptions(world, replica),
+    ...checkOptions(world, replica),
+  });
+  nodeProcess.machines.set(partitionId, watched);
+  return watched.machine;
+}
+
+/** Where the machine keeps its state, and the failures of its work. */
+function storeOptions(
+  world: World,
+  replica: Replica,
+): Pick<WatchOptions, 'store' | 'random' | 'faultAt' | 'onOpened'> {
+  const { nodeProcess, partitionId, inner } = replica;
   // A machine with a temporary database gets no simulated store: the node never calls
   // `appliedIndex` on such a machine, and so would not call it on the wrapper either.
   const hasStore = !isFixed(world, partitionId) && instanceOf(inner)?.store === undefined;
   const store = hasStore ? storeOf(world, nodeProcess, partitionId) : undefined;
-  const isAltered = (): boolean => world.activeModel?.isAltered(inner) === true;
-  const watched = watchedMachine({
-    inner,
-    // Where partitions split and merge, a tally counts the writes of each key hash as part of the
-    // state. That reveals a state that is lost, outdated or in the wrong partition.
-    tally:
-      world.ranges === undefined || isFixed(world, partitionId)
-        ? undefined
-        : newTally(world, inner, {
-            onCounted: (entry, count) => checkCounted(world, nodeProcess, entry, count),
-            onRangeDeleted: () => checkRangeDeletion(world, nodeProcess, partitionId),
-          }),
-    order,
+  return {
+    store,
+    random: randomOf(world, replica, 'store'),
+    faultAt: (work) =>
+      fateOf(world, nodeProcess, { partitionId, work, isOnDisk: store !== undefined }),
+    onOpened: (index) => noteOpened(world, nodeProcess, partitionId, index),
+  };
+}
+
+/**
+ * Where partitions split and merge, a tally counts the writes of each key hash as part of the
+ * state. That reveals a state that is lost, outdated or in the wrong partition.
+ */
+function rangeOptions(
+  world: World,
+  { nodeProcess, partitionId, inner }: Replica,
+): Pick<WatchOptions, 'tally' | 'tallyOf'> {
+  const hasTally = world.ranges !== undefined && !isFixed(world, partitionId);
+  // About a third of the nodes get no `copyRange`, so that clusters mix both ways to move a range.
+  const hasCopyRange =
+    randomStreamOf(world.settings.seed, `copying ${nodeProcess.host.nodeId}`).below(3) !== 0;
+  return {
+    tally: hasTally
+      ? newTally(world, inner, {
+          onCounted: (entry, count) => checkCounted(world, nodeProcess, entry, count),
+          onRangeDeleted: () => checkRangeDeletion(world, nodeProcess, partitionId),
+        })
+      : undefined,
+    tallyOf: hasCopyRange
+      ? (source) =>
+          [...nodeProcess.machines.values()].find(({ machine }) => machine === source)?.tally
+      : undefined,
+  };
+}
+
+/** How long the machine's work takes: a random time, or until a stall is over. */
+function delayOptions(
+  world: World,
+  replica: Replica,
+): Pick<WatchOptions, 'clock' | 'delayMs' | 'stallEnd'> {
+  const { settings } = world;
+  const { nodeProcess, partitionId } = replica;
+  const random = randomOf(world, replica, 'machine');
+  return {
     clock: nodeProcess.clock,
     delayMs() {
       const stallMs = (nodeProcess.stalls.get(partitionId) ?? 0) - world.time.monotonicMs();
@@ -82,45 +139,51 @@ function machineOf(world: World, nodeProcess: NodeProcess, partitionId: Partitio
       return settings.applyMsMax === 0 ? 0 : random.below(settings.applyMsMax + 1);
     },
     stallEnd: () => world.trial?.whenHealed,
-    // How the machine produces its snapshots.
-    snapshotMode: oneOf(randomStreamOf(settings.seed, `giving ${streamName}`), [
-      'whole',
-      'inPieces',
-      'concurrently',
-      'captured',
-    ]),
-    // About a third of the nodes get no `copyRange`, so that clusters mix both ways to move a
-    // range.
-    tallyOf:
-      randomStreamOf(settings.seed, `copying ${nodeId}`).below(3) === 0
-        ? undefined
-        : (source) =>
-            [...nodeProcess.machines.values()].find(({ machine }) => machine === source)?.tally,
-    store,
-    random: randomStreamOf(settings.seed, `store ${streamName}`),
-    faultAt: (work) =>
-      fateOf(world, nodeProcess, { partitionId, work, isOnDisk: store !== undefined }),
-    onOpened: (index) => noteOpened(world, nodeProcess, partitionId, index),
+  };
+}
+
+/** How the machine produces its snapshots. */
+function snapshotOptions(
+  world: World,
+  replica: Replica,
+): Pick<WatchOptions, 'snapshotMode' | 'snapshotPadding' | 'onSnapshot'> {
+  const { settings, coverage } = world;
+  const { nodeProcess, partitionId } = replica;
+  const random = randomOf(world, replica, 'giving');
+  return {
+    snapshotMode: oneOf(random, ['whole', 'inPieces', 'concurrently', 'captured']),
+    snapshotPadding: () => world.trial?.paddings.get(partitionId) ?? settings.snapshotPadding,
     onSnapshot(index) {
       const applying = nodeProcess.layers?.replicas.partitions.get(partitionId)?.applyState;
       if (index > (applying?.lastApplied ?? index)) coverage.snapshotAhead += 1;
     },
+  };
+}
+
+/** What the wrapper checks and records, and the damage that a model does on purpose. */
+function checkOptions(world: World, { nodeProcess, partitionId, inner }: Replica) {
+  const { coverage, invariant } = world;
+  const isAltered = (): boolean => world.activeModel?.isAltered(inner) === true;
+  return {
+    invariant: invariant === undefined ? undefined : (machine) => invariant(machine, partitionId),
+    nextLogicalTime: () => world.nextLogicalTime++,
+    entriesRestored(count) {
+      coverage.restoredEntries += count;
+    },
+    digests() {
+      coverage.digestGiven += 1;
+      if (isAltered()) world.alteredDigests.add(`${partitionId} ${nodeProcess.host.nodeId}`);
+    },
     isAltered,
     stopsAll: world.activeModel?.stopsAll,
     failsAt: world.activeModel?.failsAt,
-    digests() {
-      coverage.digestGiven += 1;
-      if (isAltered()) world.alteredDigests.add(`${partitionId} ${nodeId}`);
-    },
-    snapshotPadding: () => world.trial?.paddings.get(partitionId) ?? settings.snapshotPadding,
-    invariant: invariant === undefined ? undefined : (inner) => invariant(inner, partitionId),
-    entriesRestored: (count) => {
-      coverage.restoredEntries += count;
-    },
-    nextLogicalTime: () => world.nextLogicalTime++,
-  });
-  nodeProcess.machines.set(partitionId, watched);
-  return watched.machine;
+  } satisfies Partial<WatchOptions>;
+}
+
+/** Each purpose has its own stream, so that one more draw for it changes no other. */
+function randomOf(world: World, { nodeProcess, partitionId }: Replica, purpose: string): Random {
+  const name = `${purpose} ${nodeProcess.host.nodeId} ${nodeProcess.number} ${partitionId}`;
+  return randomStreamOf(world.settings.seed, name);
 }
 
 function storeOf(
