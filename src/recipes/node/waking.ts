@@ -4,7 +4,7 @@
 
 import type { PartitionId, Timer } from '../../index.ts';
 import { pollMs } from '../calls/context.ts';
-import { wakeAll, wakeNamed, wakePolled } from '../calls/state-waits.ts';
+import { wakeAll, wakeNamed, wakePolled } from '../calls/waiting-lines.ts';
 import { sleep } from '../library.ts';
 import { type AppliedCommand, appliedCommands } from './machine.ts';
 import { isReadHere } from './own-methods.ts';

@@ -2,7 +2,7 @@
 // write that reports ended jobs and takes new ones (`exchange.ts`).
 
 import type { Context } from '../calls/context.ts';
-import { wakeNamed } from '../calls/state-waits.ts';
+import { wakeNamed } from '../calls/waiting-lines.ts';
 import type { LeaseRequest } from '../leases/table.ts';
 import type { Timer } from '../library.ts';
 import type { Retries } from '../state.ts';
