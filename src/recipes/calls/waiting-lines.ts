@@ -27,6 +27,7 @@ export function wakePolled({ lines }: Context): number {
   return count;
 }
 
+/** Puts a call at the end of its line, unless it is in it. The first of a new line is woken. */
 export function enter({ lines, linesByName }: Context, waiter: Waiter): void {
   if (lines.get(waiter.line)?.add(waiter)) return;
   const { name } = waiter;
@@ -36,6 +37,7 @@ export function enter({ lines, linesByName }: Context, waiter: Waiter): void {
   wake(waiter);
 }
 
+/** Takes a call out of its line, if it is in it, and wakes the first of the others. */
 export function leave({ lines, linesByName }: Context, waiter: Waiter): void {
   const line = lines.get(waiter.line);
   if (!line?.delete(waiter)) return;
@@ -47,12 +49,23 @@ export function leave({ lines, linesByName }: Context, waiter: Waiter): void {
   if (named?.size === 0) linesByName.delete(waiter.name);
 }
 
+/**
+ * Call it when an attempt has ended. If the call has stepped aside, the first of its line may be
+ * waiting for its outcome, which need not change the state, and so is woken here.
+ */
+export function wakeLineIfAside({ lines }: Context, waiter: Waiter): void {
+  const line = lines.get(waiter.line);
+  if (line && !line.has(waiter)) wake(line.values().next().value);
+}
+
+/** Lets a call make an attempt: now, or after the one that it is making. */
 export function wake(waiter: Waiter | undefined): void {
   if (waiter === undefined) return;
   waiter.isDue = true;
   waiter.resume?.();
 }
 
+/** Resolves at once if the call has been woken since this last resolved. */
 export async function untilWoken(waiter: Waiter): Promise<void> {
   if (!waiter.isDue) {
     await new Promise<void>((resolve) => {
