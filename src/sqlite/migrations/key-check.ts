@@ -12,8 +12,9 @@ import {
   versionAt,
 } from '../../services/service/versions.ts';
 import type { KeyedTable } from '../key-batches.ts';
-import { Changes, type Column, normalizedName } from '../migration-changes.ts';
+import { Changes, type Column } from '../migration-changes.ts';
 import type { Check, Stage } from '../migration-stages.ts';
+import { normalizedName } from '../migration-syntax.ts';
 import type { OpenDatabase } from '../open-database.ts';
 import { type Span, schemaOf, type Table } from '../schema.ts';
 import type { SqlStatement } from '../sql.ts';
