@@ -1,15 +1,20 @@
 // A migration runs with foreign keys switched off, so they must be checked afterwards. A check
 // reads every row of a table, so only those foreign keys are checked that the migration can have
-// broken. This file finds them from the tokens of its statements: which tables they insert into or
-// delete from, and which columns they set, also through triggers. When in doubt, a table counts as
-// changed: a needless check only costs time.
+// broken. This file finds them from what its statements name (`migration-syntax.ts`): which tables
+// they insert into or delete from, and which columns they set, also through triggers. When in
+// doubt, a table counts as changed: a needless check only costs time.
 
+import { unreachable } from '../base/assert.ts';
 import {
-  assignedColumns,
+  addsFilledReference,
+  alterationOf,
   hasReplace,
-  nameAt,
+  type NamedTable,
+  namedTableOf,
   normalizedName,
-  objectOf,
+  triggerTableOf,
+  updatedColumnsOf,
+  writesOf,
 } from './migration-syntax.ts';
 import { type SqlStatement, statementsOf, type Token, wordOf } from './sql.ts';
 
@@ -73,17 +78,18 @@ export class Changes {
     this.#hasWrite ||= effect === 'write';
     if (effect === 'write') return this.#noteWrite(tokens);
     const verb = wordOf(tokens[0]);
-    const name = objectOf(tokens, 'table');
     if (verb === 'create') this.#noteDefinition(tokens);
-    if (name === undefined) return;
-    if (verb === 'create' && wordOf(tokens[name.end]) === 'as')
-      this.#filledColumns.push({ table: name.value, columns: undefined });
+    const named = namedTableOf(tokens);
+    if (named === undefined) return;
+    if (verb === 'alter') return this.#noteAlteration(named);
+    const { table, rest } = named;
+    if (verb === 'create' && wordOf(rest[0]) === 'as')
+      this.#filledColumns.push({ table, columns: undefined });
     if (verb === 'drop') {
-      this.#removedTables.add(name.value);
-      this.#droppedTables.push(name.value);
+      this.#removedTables.add(table);
+      this.#droppedTables.push(table);
     }
-    if (verb === 'alter') this.#noteAlteration(name.value, tokens.slice(name.end));
-    else Object.assign(this.#changeOf(name.value), { isInserted: true, isDeleted: true });
+    Object.assign(this.#changeOf(table), { isInserted: true, isDeleted: true });
   }
 
   /** Whether the rows or the columns of a table may have changed. */
@@ -145,52 +151,45 @@ export class Changes {
 
   #noteWrite(tokens: readonly Token[]): void {
     this.#isReplacing ||= hasReplace(tokens);
-    const columns = tokens.flatMap((token, at) =>
-      wordOf(token) === 'set' ? assignedColumns(tokens, at + 1) : [],
-    );
-    for (const [at, token] of tokens.entries()) {
-      const word = wordOf(token);
-      const next = wordOf(tokens[at + 1]);
-      const isDelete = word === 'delete' && next === 'from';
-      // The `DO UPDATE SET` of an upsert concerns the table of its insert.
-      if (word !== 'into' && !isDelete && (word !== 'update' || next === 'set')) continue;
-      const skipped = isDelete ? 1 : word === 'update' && next === 'or' ? 2 : 0;
-      const change = this.#changeOf(nameAt(tokens, at + 1 + skipped).value);
-      change.isInserted ||= word === 'into';
-      change.isInsertedInto ||= word === 'into';
-      change.isDeleted ||= isDelete;
+    const columns = updatedColumnsOf(tokens);
+    for (const { verb, table } of writesOf(tokens)) {
+      const change = this.#changeOf(table);
+      change.isInserted ||= verb === 'insert';
+      change.isInsertedInto ||= verb === 'insert';
+      change.isDeleted ||= verb === 'delete';
       for (const column of columns) change.updatedColumns.add(column);
     }
   }
 
   #noteDefinition(tokens: readonly Token[]): void {
-    const on = tokens.findIndex((token) => wordOf(token) === 'on');
-    const table = objectOf(tokens, 'trigger') ? nameAt(tokens, on + 1) : objectOf(tokens, 'table');
-    if (table !== undefined) this.#definitions.push({ table: table.value, tokens });
+    const table = triggerTableOf(tokens) ?? namedTableOf(tokens)?.table;
+    if (table !== undefined) this.#definitions.push({ table, tokens });
   }
 
-  /** @param tokens those after the name of the table */
-  #noteAlteration(table: string, tokens: readonly Token[]): void {
-    const words = tokens.map(wordOf);
-    const names = tokens.map(({ value }) => normalizedName(value));
-    const last = names.at(-1) ?? '';
+  #noteAlteration({ table, rest }: NamedTable): void {
     this.#alteredTables.add(table);
-    if (words[0] === 'add')
-      this.#filledColumns.push({ table, columns: [names[words[1] === 'column' ? 2 : 1] ?? ''] });
-    if (words[0] === 'rename' && words[1] === 'to') {
-      this.#removedTables.add(table);
-      this.#addAlias(table, last);
-    } else if (words[0] === 'rename') {
-      const former = names.at(-3) ?? '';
-      this.#renamedColumns.push({ table, names: [former, last] });
-      this.#addAlias(former, last);
-    }
-    // A dropped column counts as updated, because it may be added again without its values.
-    else if (words[0] === 'drop') this.#changeOf(table).updatedColumns.add(last);
-    else if (words.includes('references')) {
-      // A new column is NULL, which refers to nothing, unless it is given a value.
-      const hasValues = ['default', 'as', 'foreign'].some((word) => words.includes(word));
-      if (hasValues) this.#changeOf(table).isInserted = true;
+    if (addsFilledReference(rest)) this.#changeOf(table).isInserted = true;
+    const alteration = alterationOf(rest);
+    switch (alteration.kind) {
+      case 'renameTable':
+        this.#removedTables.add(table);
+        this.#addAlias(table, alteration.newName);
+        break;
+      case 'renameColumn':
+        this.#renamedColumns.push({ table, names: [alteration.formerName, alteration.newName] });
+        this.#addAlias(alteration.formerName, alteration.newName);
+        break;
+      case 'dropColumn':
+        // A dropped column counts as updated, because it may be added again without its values.
+        this.#changeOf(table).updatedColumns.add(alteration.column);
+        break;
+      case 'addColumn':
+        this.#filledColumns.push({ table, columns: [alteration.column] });
+        break;
+      case 'other':
+        break;
+      default:
+        unreachable(alteration);
     }
   }
 
@@ -209,7 +208,7 @@ export class Changes {
       const [reached] = at < 0 ? [] : this.#definitions.splice(at, 1);
       if (reached === undefined) return;
       const { tokens } = reached;
-      if (objectOf(tokens, 'trigger') === undefined) this.#isReplacing ||= hasReplace(tokens);
+      if (triggerTableOf(tokens) === undefined) this.#isReplacing ||= hasReplace(tokens);
       else this.#noteWrite(tokens);
     }
   }
