@@ -5,10 +5,11 @@
 
 import { UntypedKommanderError } from '../../../src/base/errors.ts';
 import { onAbort } from '../../../src/base/on-abort.ts';
-import { newContext, sleep } from '../../../src/recipes/calls/context.ts';
+import { newContext } from '../../../src/recipes/calls/context.ts';
 import { longPollingLink } from '../../../src/recipes/calls/long-polls.ts';
 import { type Lease, recipeMachine, type SharedRecipes } from '../../../src/recipes/index.ts';
 import type { WaitOptions } from '../../../src/recipes/library.ts';
+import { sleep } from '../../../src/recipes/library.ts';
 import type { NodeContext } from '../../../src/recipes/node/partition.ts';
 import {
   awaitChange,
