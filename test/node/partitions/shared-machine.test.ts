@@ -3,7 +3,12 @@
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
-import { openNode, type StartOptions, type StateMachine } from '../../../src/index.ts';
+import {
+  defineMachine,
+  openNode,
+  type StartOptions,
+  type StateMachine,
+} from '../../../src/index.ts';
 import { durableWal } from '../../../src/wal/durable.ts';
 import { nodeCluster } from '../../support/node-cluster.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
@@ -202,4 +207,31 @@ test("a peer's split is refused, and its new partition stops only that replica o
   const stopped = findings.find(({ cause }) => cause === 'replica-stopped');
   assert.deepEqual(stopped?.partitionIds, [2]);
   assert.match(JSON.stringify(stopped), refusal.message);
+});
+
+test('a partition runs the last machine that was made for its id, also after a failed split', async () => {
+  const service = defineMachine({ keyed: true, initial: () => new Map(), commands: {} });
+  const lastMade = new Map<string, StateMachine>();
+  await using cluster = nodeCluster({
+    machine(nodeId, partitionId) {
+      const machine = service();
+      lastMade.set(`${nodeId} ${partitionId}`, machine);
+      return machine;
+    },
+  });
+  await cluster.openAll();
+  await cluster.makeLeader('a', 0);
+  let isFailing = true;
+  cluster.network.dropWhen(
+    ({ frame }) =>
+      isFailing && frame.items.some((item) => item.kind === 'call' && item.topic === 'commit-map'),
+  );
+  await cluster.driveFailure(cluster.node('b').splitPartition(1, { timeoutMs: 2_000 }));
+  assert.ok(lastMade.has('c 2'), 'the split has come so far that each node made its machine');
+  isFailing = false;
+  await cluster.drive(cluster.node('c').splitPartition(1, { plan: true }));
+  await cluster.drive(cluster.node('a').splitPartition(1));
+  await cluster.run(1_000);
+  for (const { nodeId, layers } of cluster.seats.values())
+    assert.ok(layers?.replicas.partitions.get(2)?.machine === lastMade.get(`${nodeId} 2`), nodeId);
 });

@@ -23,7 +23,7 @@ export function checkSameMachine(
   const targetPartition = control.replicas.partitions.get(targetId);
   const target =
     targetPartition === undefined
-      ? source && control.settings.stateMachine?.(targetId)
+      ? source && control.previewMachine(targetId)
       : targetPartition.machine;
   if (instanceOf(target)?.machine !== source?.machine)
     throw partitionRefused(

@@ -2,6 +2,7 @@
 
 import type { KommanderError } from '../../../base/errors.ts';
 import type { SystemState } from '../../../cluster/system-state.ts';
+import type { StateMachine } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { Peers } from '../../peers/index.ts';
 import type { Replicas } from '../../replica/index.ts';
@@ -48,6 +49,8 @@ export interface Control extends Shared {
    * @throws INVALID_OPTION its machine is not valid, or serves another partition
    */
   readonly checkNextMachine: (sourceId: PartitionId | undefined) => Promise<void>;
+  /** What the option `stateMachine` gives a partition that does not exist yet. */
+  readonly previewMachine: (partitionId: PartitionId) => StateMachine | undefined;
 }
 
 export function newControl(
@@ -55,7 +58,8 @@ export function newControl(
   {
     ownStart,
     ...given
-  }: Pick<Control, 'peers' | 'replicas' | 'refuseNode' | 'canSplit' | 'checkNextMachine'> &
+  }: Pick<Control, 'peers' | 'replicas' | 'refuseNode'> &
+    Pick<Control, 'canSplit' | 'checkNextMachine' | 'previewMachine'> &
     Pick<Gossip, 'ownStart'>,
 ): Control {
   return {
