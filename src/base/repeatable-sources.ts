@@ -27,7 +27,7 @@ export abstract class RepeatableSources implements Sources {
     args: readonly unknown[],
   ): unknown;
 
-  timeMs(): number | undefined {
+  timeMs(_name: string, _reader: Reader): number | undefined {
     const excessCount = ++this.readingCount - clockReadings.stillCount;
     const gainedMs = excessCount > 0 ? Math.ceil(excessCount / clockReadings.countPerMs) : 0;
     return this.presentMs() + gainedMs;

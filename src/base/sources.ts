@@ -9,6 +9,8 @@ export type Reader = (...args: never[]) => unknown;
 
 /** What stands in for the host. Undefined means that the caller gets the host's value after all. */
 export interface Sources {
+  /** Whether the globals `Date` and `Math` stay the host's objects, so `new Date()` asks nobody. */
+  readonly keepsGlobals?: boolean;
   /** @param reader the function that was called, and `name` its name, such as `Date.now` */
   timeMs(name: string, reader: Reader): number | undefined;
   /** For `Math.random`. */
@@ -21,8 +23,8 @@ interface SourceState {
   present: Sources | undefined;
   /** In effect whenever no others are. */
   background: Sources | undefined;
-  /** Called when `present` gets or loses its value. Set when the globals are wrapped. */
-  onChange: ((hasSources: boolean) => void) | undefined;
+  /** Called when `Date` must be replaced or put back. Set when the globals are wrapped. */
+  onChange: ((isReplaced: boolean) => void) | undefined;
 }
 
 /** All copies of the package in a thread share it, so that the globals are wrapped once. */
@@ -37,9 +39,13 @@ export function useSources(sources: Sources | undefined): Sources | undefined {
   const earlier = sourceState.present;
   const present = sources ?? sourceState.background;
   sourceState.present = present;
-  if ((earlier === undefined) !== (present === undefined))
-    sourceState.onChange?.(earlier === undefined);
+  const isReplaced = replacesGlobals(present);
+  if (isReplaced !== replacesGlobals(earlier)) sourceState.onChange?.(isReplaced);
   return earlier;
+}
+
+function replacesGlobals(sources: Sources | undefined): boolean {
+  return sources !== undefined && sources.keepsGlobals !== true;
 }
 
 /** For code of the library that a command or workflow may have called, such as a logger. */

@@ -8,7 +8,7 @@ import { promisify } from 'node:util';
 
 const source = (path: string): string => new URL(`../../src/${path}`, import.meta.url).href;
 
-/** `load` imports the package, and `inCommand` runs a function in `apply`, at the time `ms`. */
+/** `load` imports the package, and `inCommand` runs a function in a command, at the time `ms`. */
 const prelude = `
   import assert from 'node:assert/strict';
   import crypto from 'node:crypto';
@@ -19,10 +19,16 @@ const prelude = `
   async function load() {
     const { defineMachine } = await import('${source('services/machine.ts')}');
     const { timestampAt } = await import('${source('time/timestamp.ts')}');
-    inCommand = (apply) => {
-      const machine = defineMachine({ initial: () => ({}), apply });
-      const position = { partitionId: 1, index: 1, term: 1, timestamp: timestampAt(ms) };
-      return machine().apply([{ ...position, ...machine.encode(0) }])[0];
+    const { encode } = await import('${source('base/codec.ts')}');
+    const { serviceStepCodec, serviceStepType } = await import('${source('ports/service-steps.ts')}');
+    inCommand = (run) => {
+      const machine = defineMachine({ initial: () => ({}), commands: { run } });
+      const step = { kind: 'transact', version: 1, secret: '5'.repeat(64) };
+      const position = { partitionId: 1, term: 1, timestamp: timestampAt(ms) };
+      return machine().apply([
+        { ...position, index: 1, type: serviceStepType, data: encode(serviceStepCodec, step) },
+        { ...position, index: 2, ...machine.encode({ name: 'run' }) },
+      ])[1];
     };
   }
   const times = () => [Date.now(), new Date().getTime()];

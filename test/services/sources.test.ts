@@ -168,6 +168,28 @@ test('apply has the time of its entry, and crypto throws unless the version is p
   assert.throws(() => replica.apply(later.encode(true)), refusal);
 });
 
+test('a plain version keeps the class Date, so that its stored entries replay as they ran', () => {
+  // Packages such as rfdc make such a table when they load.
+  const kinds = new Map<unknown, string>([[Date, 'date']]);
+  const apply = (_state: State, ms: number) => [
+    kinds.get(new Date(ms).constructor),
+    new Date(ms).constructor === Date,
+  ];
+  const plain = defineMachine({ initial, apply });
+  assert.deepEqual(replicaOf(plain).apply(plain.encode(5)), ['date', true]);
+});
+
+test('checkMachine finds that a plain version has the real clock in new Date()', async () => {
+  const stamping = (read: () => number) =>
+    defineMachine({ initial, apply: ({ marks }, _command: number) => marks.push(read()) });
+  await checkMachine(stamping(Date.now), { commands: [0] });
+  const checking = checkMachine(
+    stamping(() => timeOf(new Date())),
+    { commands: [0] },
+  );
+  await assert.rejects(checking, { name: 'AssertionError', message: /new Date/ });
+});
+
 test('a migration has the time of its entry, and crypto does not stop the replica there', () => {
   const commands = { idle: () => {} };
   const previous = defineMachine({ initial, commands });

@@ -108,7 +108,7 @@ test("the time does not go back after a step whose worker's clock is ahead", () 
   const sources = new RunSources({ script }, () => {});
   sources.noteOutcome({ name: 'a', kind: 'step', state: 'done', size: 0, dueMs: 9, atMs: 3 });
   sources.noteOutcome({ name: 'b', kind: 'sleep', state: 'done', size: 0, atMs: 5 });
-  assert.equal(sources.timeMs(), 9);
+  assert.equal(sources.timeMs('Date.now', Date.now), 9);
 });
 
 test('a retry keeps the time at which a run, or its new history, began', async () => {

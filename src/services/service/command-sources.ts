@@ -69,6 +69,22 @@ class CommandSources extends RepeatableSources {
   }
 }
 
+/**
+ * A plain version has no header, so nothing tells its older entries from the newer ones. It keeps
+ * the class `Date`, or code that has kept that class would not replay the older ones as they ran.
+ */
+class PlainSources extends CommandSources {
+  /** A check has replaced the class already, and reports who reads the clock with it. */
+  get keepsGlobals(): boolean {
+    return sourceState.background === undefined;
+  }
+
+  override timeMs(name: string, reader: Reader): number | undefined {
+    const isOfClass = name === 'new Date' || name === 'Date';
+    return isOfClass ? sourceState.background?.timeMs(name, reader) : super.timeMs(name, reader);
+  }
+}
+
 /** Serves one command after the other, which spares each an allocation. */
 let spare: CommandSources | undefined;
 
@@ -81,7 +97,7 @@ export function cryptoRuleOf(
   return canUndo ? 'fails' : 'throws';
 }
 
-/** A plain version has no header, so nothing tells its older entries from the newer ones. */
+/** Runs an entry of a plain version, in which `crypto` works. */
 export function withPlainSources<Result>(
   version: Version,
   entry: CommandEntry,
@@ -90,7 +106,14 @@ export function withPlainSources<Result>(
   if (isOfLibrary(version.definition)) return run();
   const timeMs = timestampWallMs(entry.timestamp);
   const context = new Context({ version, entry, ordinal: 0, key: '', timeMs }, {});
-  return withContextSources(context, 'draws', run);
+  const sources = new PlainSources();
+  sources.begin(context, 'draws');
+  const outer = useSources(sources);
+  try {
+    return run();
+  } finally {
+    useSources(outer);
+  }
 }
 
 /**

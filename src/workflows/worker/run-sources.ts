@@ -41,8 +41,8 @@ export class RunSources extends RepeatableSources {
     return createHash('sha256').update(`Math.random ${this.#run.script.uid}`).digest();
   }
 
-  override timeMs(): number | undefined {
-    return isInStep() ? undefined : super.timeMs();
+  override timeMs(name: string, reader: Reader): number | undefined {
+    return isInStep() ? undefined : super.timeMs(name, reader);
   }
 
   override fraction(name: string, reader: Reader): number | undefined {
