@@ -5,6 +5,7 @@ import assert from 'node:assert/strict';
 import { cpSync, existsSync, readdirSync, readlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
+import { must } from '../../src/base/assert.ts';
 import { developmentId } from '../../src/base/node-limits.ts';
 import { staticDiscovery } from '../../src/discovery/static.ts';
 import {
@@ -400,6 +401,38 @@ test('a node stores few such states, and none that is large or busy', async (t) 
   assert.equal(await storedCount(2, 500), 0);
   limit.mock.restore();
   assert.equal(await storedCount(40, 500), idleLimits.burstCount + 3);
+});
+
+test('a state that proves too large is not tried again before its next checkpoint', async (t) => {
+  t.mock.property(idleLimits, 'stateBytesMax', 10_000);
+  const cluster = nodeCluster({ nodes: 1 });
+  t.after(() => cluster[Symbol.asyncDispose]());
+  const notes = defineMachine({
+    initial: () => ({ rows: [] as string[] }),
+    commands: {
+      fill(state, length: number): void {
+        state.rows = Array.from({ length }, (_, at) => String(at).padEnd(1_000));
+      },
+    },
+  });
+  const evidenceDirectory = temporaryDirectory(t);
+  await cluster.drive(cluster.begin('a', { stateMachine: notes, evidenceDirectory }));
+  const { snapshots } = must(cluster.seat('a').layers, 'the node runs').replicas.wal;
+  const create = t.mock.method(snapshots, 'create');
+  async function triedCount(...lengths: number[]): Promise<number> {
+    create.mock.resetCalls();
+    for (const length of lengths) {
+      await cluster.drive(cluster.node('a').service(notes).fill(length));
+      await cluster.run(idleLimits.quietMs + 200);
+    }
+    return create.mock.callCount();
+  }
+  assert.equal(await triedCount(1, 2), 2);
+  assert.equal(await triedCount(4_000, 4_001, 4_002), 1);
+  assert.equal(await triedCount(1), 0);
+  await cluster.drive(cluster.node('a').checkpoint(1));
+  await cluster.run(200);
+  assert.equal(await triedCount(1, 2), 2);
 });
 
 test('a development node stores a larger state after each pause, but not after each write', async (t) => {

@@ -92,6 +92,8 @@ function isDue(replicas: Replicas, partition: Partition, unsaved: Unsaved): bool
 }
 
 function bytesOf(replicas: Replicas, partition: Partition): number {
+  // A state may have outgrown both sizes, and a snapshot that is given up corrects neither.
+  if (partition.snapshots.tooLargeAtBase === partition.storage.baseIndex) return Infinity;
   return Math.max(stateBytesOf(replicas, partition) ?? 0, lastSnapshotBytes(partition));
 }
 

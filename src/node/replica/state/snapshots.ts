@@ -40,6 +40,8 @@ export interface Snapshots {
   isCheckpointDue: boolean;
   /** A snapshot that was only to spare a replay has failed, which is logged once. */
   hasOptionalFailed: boolean;
+  /** The index of the log's base when such a snapshot was last given up for its size. */
+  tooLargeAtBase: LogIndex | undefined;
   /**
    * Earliest time to take the next snapshot for a peer, on the monotonic clock; set after the disk
    * was full.
@@ -106,6 +108,7 @@ export function newSnapshots(latest: Snapshot | undefined): Snapshots {
     preparingFor: undefined,
     isCheckpointDue: false,
     hasOptionalFailed: false,
+    tooLargeAtBase: undefined,
     forPeerNotBeforeMs: 0,
     wait: undefined,
     receive: undefined,
