@@ -102,6 +102,33 @@ test('an edit that changes no outcome passes', async (t) => {
   assert.equal(await restart(edited), 3);
 });
 
+test('the refusal names a stateCodec that loses a value as a cause, and a way on', async (t) => {
+  const { cluster, deposit, restart } = await started(t);
+  const lossy = defineMachine({
+    initial: (): { cents: number; note?: undefined } => ({ cents: 0 }),
+    stateCodec: {
+      encode: (state) => Buffer.from(JSON.stringify(state)),
+      decode: (bytes) => JSON.parse(Buffer.from(bytes).toString()),
+    },
+    commands: {
+      deposit(state, cents: number) {
+        if (state.cents === 0) state.note = undefined;
+        state.cents += cents;
+        return state;
+      },
+    },
+    queries: { balance: (state) => state.cents },
+  });
+  await restart(lossy as never);
+  await deposit(1);
+  await cluster.run(idleLimits.quietMs + 200);
+  await deposit(2);
+  const { message, details } = await refusalOf(restart(lossy as never));
+  assert.match(message, /stateCodec has not restored the state exactly/);
+  const { acceptOutcomesUntil } = details as { acceptOutcomesUntil: string };
+  assert.equal(await restart(lossy as never, { acceptOutcomesUntil }), 3);
+});
+
 test('the command of a timer is named too', async (t) => {
   const { cluster, wallet, restart } = await started(t);
   await cluster.drive(wallet().later(1_000));
