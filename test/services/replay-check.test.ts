@@ -108,7 +108,7 @@ test('the refusal names a stateCodec that loses a value as a cause, and a way on
     initial: (): { cents: number; note?: undefined } => ({ cents: 0 }),
     stateCodec: {
       encode: (state) => Buffer.from(JSON.stringify(state)),
-      decode: (bytes) => JSON.parse(Buffer.from(bytes).toString()),
+      decode: (bytes) => JSON.parse(Buffer.from(bytes).toString()) as { cents: number },
     },
     commands: {
       deposit(state, cents: number) {
