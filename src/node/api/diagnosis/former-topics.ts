@@ -8,7 +8,7 @@ import { releaseOf, type Topic, tryInquire } from '../../peers/index.ts';
 import { conditionTopic } from '../../replica/index.ts';
 import type { Api } from '../state/context.ts';
 import type { ReplicasRequest } from './replica-report.ts';
-import { nodeIdsCodec, pagePartitionsMax } from './report-codecs.ts';
+import { replicasRequestFields } from './report-codecs.ts';
 import { noReplicas, renewSection, type SectionName, type Sections, sections } from './sections.ts';
 
 const formerGeneration = 14;
@@ -43,7 +43,7 @@ export const formerTopics: { readonly [Name in SectionName]?: FormerTopic<Sectio
   },
   replicas: {
     ...topicOf('replicas', 'diagnosis.replicas'),
-    request: record({ partitionIds: list(whole, pagePartitionsMax), leaders: nodeIdsCodec }),
+    request: record(replicasRequestFields),
   },
 };
 

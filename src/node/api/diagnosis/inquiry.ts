@@ -5,16 +5,7 @@
 // large or failing, and the caller asks for that one alone.
 
 import { MalformedBytesError } from '../../../base/bytes.ts';
-import {
-  block,
-  decode,
-  encode,
-  extensible,
-  list,
-  record,
-  text,
-  whole,
-} from '../../../base/codec.ts';
+import { block, decode, encode, extensible, list, record, text } from '../../../base/codec.ts';
 import { waitAtMost } from '../../../base/wait-unless.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import {
@@ -28,7 +19,7 @@ import { limitsIn } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import { askFormerTopics, hasOnlyFormerTopics } from './former-topics.ts';
 import type { ReplicasRequest } from './replica-report.ts';
-import { nodeIdsCodec, pagePartitionsMax } from './report-codecs.ts';
+import { replicasRequestFields } from './report-codecs.ts';
 import { noReplicas, renewSection, type SectionName, type Sections, sections } from './sections.ts';
 
 const inquiryLimits = {
@@ -61,7 +52,7 @@ export const diagnosisTopic: Topic<Inquiry, Answer, Api> = {
   name: 'diagnosis',
   callLimit: 'diagnosis',
   request: extensible<Inquiry>(
-    { names: namesCodec, partitionIds: list(whole, pagePartitionsMax), leaders: nodeIdsCodec },
+    { names: namesCodec, ...replicasRequestFields },
     { names: [], ...noReplicas },
   ),
   response: extensible<Answer>(

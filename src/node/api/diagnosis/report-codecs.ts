@@ -38,7 +38,14 @@ const meters: Codec<MetersJson> = {
 };
 
 const unsent: Codec<undefined> = { write: () => {}, read: () => undefined };
-export const nodeIdsCodec: Codec<readonly string[]> = list(text, listMax);
+const nodeIdsCodec = list(text, listMax);
+
+/** The fields of a `ReplicasRequest`. */
+export const replicasRequestFields: {
+  readonly partitionIds: Codec<readonly number[]>;
+  readonly leaders: Codec<readonly string[]>;
+} = { partitionIds: list(whole, pagePartitionsMax), leaders: nodeIdsCodec };
+
 const failure = optional(record({ code: text, message: text }));
 
 const connection = record<ConnectionReport>({
