@@ -124,7 +124,10 @@ test('the refusal names a stateCodec that loses a value as a cause, and a way on
   await cluster.run(idleLimits.quietMs + 200);
   await deposit(2);
   const { message, details } = await refusalOf(restart(lossy as never));
-  assert.match(message, /stateCodec has not restored the state exactly/);
+  assert.match(
+    message,
+    /initial depends on the clock, or a stateCodec has not restored the state exactly/,
+  );
   const { acceptOutcomesUntil } = details as { acceptOutcomesUntil: string };
   assert.equal(await restart(lossy as never, { acceptOutcomesUntil }), 3);
 });

@@ -36,7 +36,7 @@ export function outcomeChanged(
       ? '. While you develop, you can also delete the data directory'
       : '';
   return new KommanderError(
-    `${what} of ${name === undefined ? 'the service' : `"${name}"`} (partition ${partitionId}, entry ${index}, ${ranAt}) would now have another outcome than when it first ran. Its code, Node.js, or a value that it uses from outside its state and input has changed, or a stateCodec has not restored the state exactly. No data was changed. Start the former code once, and close the node with close(), which stores the state; then deploy again. If this error returns, as with a large state, call checkpoint(${partitionId}) under the former code, and close the node a minute later. Or accept the new outcomes with the option acceptOutcomesUntil: '${until}' (a server has the flag --accept-outcomes-until)${hint}`,
+    `${what} of ${name === undefined ? 'the service' : `"${name}"`} (partition ${partitionId}, entry ${index}, ${ranAt}) would now have another outcome than when it first ran. Its code, Node.js, or a value that it uses from outside its state and input has changed, or initial depends on the clock, or a stateCodec has not restored the state exactly. No data was changed. Start the former code once, and close the node with close(), which stores the state; then deploy again. If this error returns, as with a large state, call checkpoint(${partitionId}) under the former code, and close the node a minute later. Or accept the new outcomes with the option acceptOutcomesUntil: '${until}' (a server has the flag --accept-outcomes-until)${hint}`,
     { code: 'APPLY_FAILED', details: { partitionId, index, acceptOutcomesUntil: until } },
   );
 }
