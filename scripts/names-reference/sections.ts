@@ -14,6 +14,9 @@ import {
 /** A longer signature of a member gets a block of its own. */
 const inlineLengthMax = 160;
 
+/** A declaration whose comment has this link leaves the comments of its members to that page. */
+const optionsLink = '[the table of options](docs/reference/options.md';
+
 const kinds: Readonly<Record<string, string>> = {
   ClassDeclaration: 'class',
   TSDeclareFunction: 'function',
@@ -36,11 +39,15 @@ export function describe(declared: Declared, name: string): readonly string[] {
     const signature = signatureOf(module, statement).replace(declared.name, name);
     // The type that goes with a renamed constructor says nothing.
     if (signature === `type ${name} = ${name}`) return [];
-    const members = publicMembers(statement).map((member) => memberItem(module, member));
+    const comment = commentBefore(module, statement);
+    const isInTable = comment?.includes(optionsLink) === true;
+    const members = publicMembers(statement).map((member) =>
+      memberItem(module, member, isInTable ? undefined : commentBefore(module, member)),
+    );
     return [
       // The heading has said as much.
       ...(signature === `interface ${name}` ? [] : [fenced(signature)]),
-      ...blocksOf(commentBefore(module, statement)),
+      ...blocksOf(comment),
       ...(members.length === 0 ? [] : [members.join('\n')]),
     ];
   });
@@ -117,12 +124,12 @@ function signatureOf({ text }: Module, statement: Statement): string {
   return tidied(text.slice(start, bodyOf(statement)?.start ?? end));
 }
 
-function memberItem(module: Module, member: Node): string {
+function memberItem(module: Module, member: Node, comment: string | undefined): string {
   // The compiler indents all lines of a member but its first, whose spaces are not a part of it.
   const code = tidied(module.text.slice(member.start, member.end).replaceAll('\n    ', '\n'));
   const line = code.replaceAll(/;\n *\}/g, ' }').replaceAll(/\n */g, ' ');
   const isInline = line.length <= inlineLengthMax && !/`|\/\*/.test(line);
-  const [first, ...rest] = blocksOf(commentBefore(module, member));
+  const [first, ...rest] = blocksOf(comment);
   const isProse = first !== undefined && !first.startsWith('- ');
   const signature = isInline ? `\`${line}\`` : fenced(code);
   const blocks =

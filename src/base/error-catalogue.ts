@@ -4,7 +4,7 @@
 
 import type { errorDetailNames } from './error-details.ts';
 
-/** Every error code. The catalogue says what each one means. */
+/** Every error code. [Errors](docs/reference/errors.md) lists them with their meanings. */
 export type ErrorCode = keyof typeof errorDetailNames;
 
 export interface CatalogueEntry {

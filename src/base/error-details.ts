@@ -109,6 +109,8 @@ const errorFields = {
 /**
  * The fields of each code. A field with `?` may be absent. `to=toIndex` is the field `toIndex`
  * under the name `to`.
+ *
+ * @internal
  */
 export const errorDetailNames = {
   INVALID_OPTION: ['option', 'value?'],

@@ -69,6 +69,17 @@ test('the reference describes the parts of a public type, but stops at an intern
   assert.deepEqual(page.match(/^### .*/gm), ['### interface Shop', '### interface Price']);
 });
 
+test('the reference gives only the types of options that the table of options explains', () => {
+  const page = pageOf(`
+    /** See [the table of options](docs/reference/options.md). */
+    export interface ShopOptions {
+      /** When it opens. */
+      hour?: number;
+    }`);
+  assert.match(page, /^- `hour\?: number`$/m);
+  assert.doesNotMatch(page, /When it opens/);
+});
+
 test('a deprecated alias links to its successor, which must exist', () => {
   const alias = '/** @deprecated Use `Price` of `kommander`. */\nexport type Cost = number;';
   assert.match(

@@ -13,7 +13,10 @@ import { protocolVersionMax, protocolVersionMin } from '../../base/release.ts';
 import type { Authenticate } from '../../ports/authenticate.ts';
 import { checkedSecurity, type SecurityOptions } from '../security/security-options.ts';
 
-/** Options of the network transports. All have defaults. */
+/**
+ * Options of the network transports. All have defaults, which are in
+ * [the table of options](docs/reference/options.md#transports).
+ */
 export interface NetworkTransportOptions {
   /**
    * How nodes and clients authenticate, and whether connections are encrypted: see

@@ -15,7 +15,8 @@ import type { LogIndex } from '../../../raft/types.ts';
 import type { NodeListeners } from './node.ts';
 
 /**
- * The adapters and settings of a node. See also [the table of options](docs/reference/options.md).
+ * The adapters and settings of a node. Their meanings, ranges and defaults are in
+ * [the table of options](docs/reference/options.md).
  */
 export interface NodeOptions {
   /** Unique in the cluster, and the same after every restart. */
