@@ -14,6 +14,7 @@ export const weakTableExceptions: Readonly<Record<string, string>> = {
   'src/services/data/rows.ts': "remembers a count for a user's objects, which must get no field",
   'src/services/state/heap-needs.ts': "remembers an estimate for a user's state, likewise",
   'src/services/views/views.ts': "keeps the view of a user's frozen object, which can get no field",
+  'src/services/views/kinds.ts': 'remembers that such an object is wide, which never changes',
 };
 
 /** Files that may look into the text of a message, mostly because others have written it. */

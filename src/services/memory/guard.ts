@@ -22,8 +22,8 @@ export class Guard {
   readonly #room: HeapRoom;
   /** The sum of the hashes of all writes that were committed. */
   changeSum = 0;
-  /** At most this many objects of the state have no view kept. */
-  #unviewedCount = Number.POSITIVE_INFINITY;
+  /** The views that are not kept yet would take at most this much heap. */
+  #unviewedBytes = Number.POSITIVE_INFINITY;
   /** Whether an object may have been frozen after its view was kept. */
   #mayBeFrozen = false;
 
@@ -37,24 +37,23 @@ export class Guard {
    */
   keptViews(hasCommands: boolean): KeptViews {
     return {
-      reserveFor: (objectCount, bytesPerView, otherBytes) => {
-        this.#unviewedCount = Math.max(0, Math.min(this.#unviewedCount, objectCount));
-        const scanBytes = this.#unviewedCount * bytesPerView;
-        this.#room.noteReserve(scanBytes + otherBytes);
-        return hasCommands ? scanBytes : 0;
+      reserveFor: (allViewsBytes, otherBytes) => {
+        this.#unviewedBytes = Math.max(0, Math.min(this.#unviewedBytes, allViewsBytes));
+        this.#room.noteReserve(this.#unviewedBytes + otherBytes);
+        return hasCommands ? this.#unviewedBytes : 0;
       },
     };
   }
 
   /** Called when the state has been replaced by one that no call has seen. */
   noteNewState(): void {
-    this.#unviewedCount = Number.POSITIVE_INFINITY;
+    this.#unviewedBytes = Number.POSITIVE_INFINITY;
     this.#mayBeFrozen = false;
   }
 
   /** Called when the state is changed without views, as by a migration. */
   noteUnguardedChange(): void {
-    this.#unviewedCount = Number.POSITIVE_INFINITY;
+    this.#unviewedBytes = Number.POSITIVE_INFINITY;
     this.#mayBeFrozen = true;
   }
 
@@ -105,8 +104,8 @@ export class Guard {
     return endQuery(call);
   }
 
-  noteEnded({ unviewedCount }: Call): void {
-    this.#unviewedCount += unviewedCount;
+  noteEnded({ unviewedBytes }: Call): void {
+    this.#unviewedBytes += unviewedBytes;
   }
 }
 

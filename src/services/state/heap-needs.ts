@@ -34,9 +34,10 @@ export interface Measure {
 export interface KeptViews {
   /**
    * The heap to reserve for the views of a scan.
+   * @param allViewsBytes what the views of all objects take
    * @param otherBytes what a snapshot or a growth needs beside them
    */
-  reserveFor(objectCount: number, bytesPerView: number, otherBytes: number): number;
+  reserveFor(allViewsBytes: number, otherBytes: number): number;
 }
 
 /** A snapshot's heap per queued object, and per object remembered in a Map that is 2/3 full. */
@@ -134,7 +135,7 @@ export function heapNeedsOf(
   const restoreBytes = count * restoredBytes + Math.max(...looked.map(presentBytesOf)) / 2;
   const otherBytes = Math.max(growthBytes, snapshotBytes);
   const bytesPerView = sample.viewBytes / sample.objectCount;
-  const scanBytes = views?.reserveFor(count, bytesPerView, otherBytes) ?? 0;
+  const scanBytes = views?.reserveFor(count * bytesPerView, otherBytes) ?? 0;
   return {
     spareHeapBytes: Math.ceil(Math.max(restoreBytes, otherBytes + scanBytes)),
     imminentHeapBytes: Math.max(...looked.map(imminentBytesOf)),

@@ -32,9 +32,9 @@ export interface Room {
   readonly keepsViews: boolean;
   /**
    * Called before a scan makes a view, or a command a note.
-   * @param isLasting whether that outlives the call @throws MEMORY_FULL, APPLY_FAILED
+   * @param lastingBytes how much of that outlives the call @throws MEMORY_FULL, APPLY_FAILED
    */
-  take(call: Call, isLasting: boolean): void;
+  take(call: Call, lastingBytes: number): void;
 }
 
 let lastNumber = 0;
@@ -91,8 +91,8 @@ export class Call {
   trustsKeptViews = false;
   /** Of the command's writes. From 0, writing zeros would not change it. */
   hash = 0x1f83_d9ab;
-  /** The objects that the call has added to the state, less those whose views it has kept. */
-  unviewedCount = 0;
+  /** The heap for the views of what the call has added, less the views that it has kept. */
+  unviewedBytes = 0;
   #keyedMaps: unknown[] | undefined;
 
   constructor(

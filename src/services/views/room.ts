@@ -3,7 +3,6 @@
 
 import { isKommanderError, UntypedKommanderError } from '../../base/errors.ts';
 import type { Call, Room } from './call.ts';
-import { viewBytes } from './kinds.ts';
 import { violated } from './rules.ts';
 
 export const roomLimits = {
@@ -32,9 +31,10 @@ export class HeapRoom implements Room {
     this.#spareBytes = spareBytes;
   }
 
-  take(call: Call, isLasting: boolean): void {
+  take(call: Call, lastingBytes: number): void {
+    const isLasting = lastingBytes > 0;
     call.heldCount += 1;
-    if (isLasting) this.#spareBytes -= viewBytes;
+    this.#spareBytes -= lastingBytes;
     // What lasts would add up from call to call.
     const isAdding = isLasting && this.#isExhausted;
     if (++this.#count % roomLimits.checkedEvery !== 0 && !isAdding) return;

@@ -3,6 +3,7 @@
 // compares that at its end.
 
 import { type Call, call } from './call.ts';
+import { viewBytes } from './kinds.ts';
 import { Lender } from './lent-fields.ts';
 import { hashBytes, hashValue } from './write-hash.ts';
 
@@ -23,6 +24,8 @@ class Read extends Lender {
     }
     if (Object.isExtensible(object)) {
       new Read(object);
+      // The field takes the room that was reserved for a view.
+      call.unviewedBytes -= viewBytes;
       return true;
     }
     call.savedLocked ??= new Set();

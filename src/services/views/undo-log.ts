@@ -68,7 +68,7 @@ export function noteUndo(undo: Undo, raw: object, place: unknown, old: unknown):
         `${call.name} makes more than ${undoLimits.notesMax} changes, which is the most that can be undone; divide its work`,
       ),
     );
-  if (cells.length > cellsPerWrite * countedFrom) call.room?.take(call, false);
+  if (cells.length > cellsPerWrite * countedFrom) call.room?.take(call, 0);
   cells.push(undo, raw, place, old);
 }
 

@@ -8,7 +8,14 @@
 import { types } from 'node:util';
 import { isObject } from '../../base/plain-object.ts';
 import { call, type Fields } from './call.ts';
-import { isFlatAndFrozen, type Kind, kindOf, shallowCopyOf } from './kinds.ts';
+import {
+  constantSizeOf,
+  type Kind,
+  kindOf,
+  lockedBytesOf,
+  shallowCopyOf,
+  viewBytes,
+} from './kinds.ts';
 import { Lender } from './lent-fields.ts';
 import { saveBytes, saveDate } from './saved-values.ts';
 import { hashValue } from './write-hash.ts';
@@ -45,7 +52,7 @@ class Kept extends Lender {
 
 /** The view of an object that is not extensible. */
 interface LockedView {
-  /** The object itself, if it is frozen and has only primitives. */
+  /** The object itself, if nothing can write to it. */
   readonly view: object;
   readonly isFrozen: boolean;
   /** The target of a frozen object's view, while that target still holds raw objects. */
@@ -115,7 +122,7 @@ function scanViewOf(raw: object): object {
   if (passing !== undefined) return passing;
   const kind = kindOf(raw);
   if (kind === undefined) return saved(raw);
-  call.room?.take(call, call.room.keepsViews);
+  call.room?.take(call, call.room.keepsViews ? viewBytes : 0);
   const view = new Proxy(raw as never, handlers[kind]);
   hold(raw, view);
   return view;
@@ -132,7 +139,7 @@ function hold(raw: object, view: object): void {
 export function keep(raw: object, view: object): void {
   if (Kept.viewOf(raw) !== undefined || !Object.isExtensible(raw)) return;
   new Kept(raw, view);
-  call.unviewedCount -= 1;
+  call.unviewedBytes -= viewBytes;
 }
 
 function saved(raw: object): object {
@@ -171,13 +178,15 @@ function lockedViewOf(raw: object): LockedView | undefined {
   // The entries of a frozen Map or Set can still change.
   const isFrozen = (kind === 'Object' || kind === 'Array') && Object.isFrozen(raw);
   if (known !== undefined && !isFrozen) return known;
-  if (isFlatAndFrozen(raw)) return undefined;
-  call.room?.take(call, true);
-  const locked = isFrozen
-    ? frozenViewOf(raw)
-    : { view: new Proxy(raw as never, handlers[kind]), isFrozen };
+  const size = isFrozen ? constantSizeOf(raw) : undefined;
+  const bytes = lockedBytesOf(raw, size);
+  if (bytes === 0) return { view: raw, isFrozen };
+  call.room?.take(call, bytes);
+  let locked: LockedView = { view: raw, isFrozen };
+  if (!isFrozen) locked = { view: new Proxy(raw as never, handlers[kind]), isFrozen };
+  else if (size === undefined) locked = frozenViewOf(raw);
   lockedViews.set(raw, locked);
-  call.unviewedCount -= 1;
+  call.unviewedBytes -= bytes;
   return locked;
 }
 
