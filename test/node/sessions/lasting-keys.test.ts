@@ -164,3 +164,26 @@ test('a leader forgets no key of the entries that it has yet to apply', async ()
   await cluster.drive(Promise.all(writes));
   assert.equal(await isRepeated(cluster, 'payment'), true);
 });
+
+for (const oldCount of [100, 1_000])
+  test(`${oldCount} keys that have outstayed sessionMs take no room from a burst`, async () => {
+    await using cluster = await opened({ sessionsMax: 1_000 });
+    await cluster.drive(writeKeys(cluster, 'old', oldCount));
+    await cluster.run(8 * minuteMs);
+    await cluster.drive(writeKeys(cluster, 'burst', 1_000));
+    await assert.rejects(isRepeated(cluster, 'beyond'), { code: 'TOO_MANY_SESSIONS' });
+    await cluster.run(minuteMs / 2);
+    assert.equal(tableOf(cluster)?.writes.size, 1_000);
+    await assert.rejects(isRepeated(cluster, 'beyond'), { code: 'TOO_MANY_SESSIONS' });
+    assert.equal(await isRepeated(cluster, 'burst0'), true);
+  });
+
+test("nor do the clients' keys that stay for the sake of a downgrade", async () => {
+  await using cluster = await opened({ sessionsMax: 100, holdGeneration: 14 });
+  await isRepeated(cluster, 'payment');
+  await cluster.drive(writeKeys(cluster, `${clientKeyPrefix}old`, 10));
+  await cluster.run(hourMs);
+  await cluster.drive(writeKeys(cluster, `${clientKeyPrefix}burst`, 50));
+  const beyond = isRepeated(cluster, `${clientKeyPrefix}beyond`);
+  await assert.rejects(beyond, { code: 'TOO_MANY_SESSIONS' });
+});

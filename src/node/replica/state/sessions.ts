@@ -102,6 +102,10 @@ export interface SessionTable {
   reviewedIndex: LogIndex;
   /** The last result of `oldestKeyOf`, which saves a search while that receipt stays. */
   oldestKey: Receipt | undefined;
+  /** The last result of `outstayingCountsOf`, and the indexes for which it holds. */
+  outstaying:
+    | { readonly indexes: string; readonly counts: ReadonlyMap<string, number> }
+    | undefined;
   /** This leader has proposed an expiry that has not ended. */
   isExpiring: boolean;
 }
@@ -126,6 +130,7 @@ export function newSessionTable(): SessionTable {
     ownExpiredIndex: 0,
     reviewedIndex: 0,
     oldestKey: undefined,
+    outstaying: undefined,
     isExpiring: false,
   };
 }

@@ -58,12 +58,13 @@ export function checkSessionTable(world: World, { host }: NodeProcess, partition
       id,
     );
   sessionTables.set(sessionTable.index, checksum);
-  const { sessionsMax = Infinity } = world.settings.nodeSettings;
+  const { sessionsMax = Infinity, sessionMs } = world.settings.nodeSettings;
   // A merge unites two session tables, which together may exceed the limit.
   if (sessionTable.writes.size <= sessionsMax || world.ranges !== undefined) return;
   const cachedResponses = [...sessionTable.writes.values()];
   const keyCount = cachedResponses.filter(({ id }) => id?.session.startsWith(keyPrefix)).length;
-  if (keyCount > sessionsMax)
+  // By default, keys may outstay `sessionMs`. A burst takes their room before they are forgotten.
+  if (keyCount > (sessionMs === undefined ? 2 : 1) * sessionsMax)
     throw new ViolationError(
       'A partition remembers at most sessionsMax keys',
       `${host.nodeId} has ${keyCount}`,
