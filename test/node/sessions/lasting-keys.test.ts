@@ -187,3 +187,24 @@ test("nor do the clients' keys that stay for the sake of a downgrade", async () 
   const beyond = isRepeated(cluster, `${clientKeyPrefix}beyond`);
   await assert.rejects(beyond, { code: 'TOO_MANY_SESSIONS' });
 });
+
+test('a table stays within twice sessionsMax, also if its old keys are used again', async () => {
+  await using cluster = await opened({ sessionsMax: 10 });
+  const keys: string[] = [];
+  const write = async (sequence: number, idempotencyKey: string): Promise<void> => {
+    await cluster.node('a').replicate(1, 'put', 'key', { idempotencyKey, sequence });
+    if (!keys.includes(idempotencyKey)) keys.push(idempotencyKey);
+  };
+  for (let second = 1; second <= 25 * 60; second++) {
+    const [first] = await cluster.drive(Promise.allSettled([write(second, `first ${second}`)]));
+    // The old keys have just outstayed `sessionMs`, and are renewed before they are forgotten.
+    const added = Array.from({ length: 9 }, (_, at) => `key ${second} ${at}`);
+    if (first.status === 'fulfilled')
+      await cluster.drive(
+        Promise.allSettled([...added, ...keys].map((key) => write(second + 1, key))),
+      );
+    assert.ok((tableOf(cluster)?.writes.size ?? 0) <= 20, `after ${second} seconds`);
+    await cluster.run(1_000);
+  }
+  assert.ok(keys.length >= 20);
+});
