@@ -8,10 +8,11 @@ import { Refused } from '../service/context.ts';
 import type { Transaction } from '../service/store.ts';
 import type { Versions } from '../service/versions.ts';
 import type { KeptViews } from '../state/heap-needs.ts';
-import type { Call } from '../views/call.ts';
+import { type Call, call as running } from '../views/call.ts';
 import { HeapRoom } from '../views/room.ts';
 import { withoutViews } from '../views/strip.ts';
 import { begin, commit, endQuery, rollBack, viewOfState } from '../views/transactions.ts';
+import { forgetLockedViews } from '../views/views.ts';
 
 /** With a `stateCodec`, a state may have objects with private fields, which throw on a view. */
 export function hasViews({ newest }: Pick<Versions, 'newest'>, definition: AnyDefinition): boolean {
@@ -26,6 +27,8 @@ export class Guard {
   #unviewedBytes = Number.POSITIVE_INFINITY;
   /** Whether an object may have been frozen after its view was kept. */
   #mayBeFrozen = false;
+  /** The same, since the last command. */
+  #mayBeNewlyFrozen = false;
 
   constructor(checkHeap: (imminentBytes: number) => void = () => {}) {
     this.#room = new HeapRoom(checkHeap);
@@ -49,12 +52,19 @@ export class Guard {
   noteNewState(): void {
     this.#unviewedBytes = Number.POSITIVE_INFINITY;
     this.#mayBeFrozen = false;
+    this.#mayBeNewlyFrozen = false;
   }
 
   /** Called when the state is changed without views, as by a migration. */
   noteUnguardedChange(): void {
     this.#unviewedBytes = Number.POSITIVE_INFINITY;
     this.#mayBeFrozen = true;
+    this.#mayBeNewlyFrozen = true;
+  }
+
+  /** Called before the code of a command runs. Without a transaction, it gets no views. */
+  noteCommandCode(): void {
+    if (running.kind !== 'command') this.noteUnguardedChange();
   }
 
   /** @param key the only key that the command may use */
@@ -64,6 +74,10 @@ export class Guard {
     key: string | undefined,
     mayReadAll: boolean,
   ): Transaction {
+    // All replicas of the thread lose their locked views by this. Only commands must agree, so the
+    // queries of a machine that has only `apply` do not cause it.
+    if (this.#mayBeNewlyFrozen) forgetLockedViews();
+    this.#mayBeNewlyFrozen = false;
     const call = this.#begin('command', name, state, key);
     call.mayReadAll = mayReadAll;
     return new Command(this, call);

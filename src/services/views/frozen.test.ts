@@ -3,7 +3,14 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { types } from 'node:util';
+import { encode } from '../../base/codec.ts';
+import { serviceStepCodec, serviceStepType } from '../../ports/service-steps.ts';
+import type { ProposalInput } from '../../ports/state-machine.ts';
+import { timestampAt } from '../../time/timestamp.ts';
+import { resultOf } from '../commands/outcome.ts';
+import { defineMachine } from '../machine.ts';
 import { Guard } from '../memory/guard.ts';
+import { callType, encodeCall } from '../service/formats.ts';
 import { heapNeedsOf } from '../state/heap-needs.ts';
 
 const { freeze } = Object;
@@ -117,4 +124,62 @@ test('the reserve has the views of the records that commands store, until a scan
     scan('added');
     assert.equal(reserved(), 0);
   }
+});
+
+test('what a command sees after a migration that freezes does not depend on earlier queries', () => {
+  for (const wasRead of [false, true]) {
+    const guard = new Guard();
+    const place = { x: 1 };
+    const record = freeze({ place });
+    const state = { place, record, records: [record] };
+    if (wasRead) guard.read('ask', state, undefined, (view) => (view as typeof state).record.place);
+    guard.noteUnguardedChange();
+    for (const part of [place, state.records]) freeze(part);
+    const command = guard.beginCommand('compare', state, undefined, false);
+    const view = command.state as typeof state;
+    const seen = [view.records.includes(view.record), view.record.place === view.place];
+    assert.deepEqual(command.commit(seen), [true, true], `was read: ${wasRead}`);
+  }
+});
+
+test('a read that outlasts a migration still cannot write below a frozen record', () => {
+  const guard = new Guard();
+  const state = { record: freeze({ inner: freeze({ open: { count: 0 } }) }) };
+  let record = state.record;
+  guard.read('ask', state, undefined, (view) => {
+    record = (view as typeof state).record;
+  });
+  guard.noteUnguardedChange();
+  guard.beginCommand('idle', state, undefined, false).commit(undefined);
+  assert.throws(() => (record.inner.open.count += 1), TypeError);
+});
+
+test('beside apply, commands keep their views until an entry of apply has run', () => {
+  const initial = () => {
+    const place = { x: 1 };
+    return { place, record: freeze({ place }) };
+  };
+  type State = ReturnType<typeof initial>;
+  const views = new Set<object>();
+  const apply = ({ place }: State, _command: number): void => void freeze(place);
+  const compare = ({ place, record }: State): boolean => {
+    views.add(record);
+    return record.place === place;
+  };
+  const previous = defineMachine({ initial, apply });
+  const service = defineMachine({ version: 2, previous, initial, apply, commands: { compare } });
+  const step = { kind: 'transact', version: 2, secret: '0'.repeat(64) } as const;
+  const call = { name: 'compare', key: '', firstVersion: 2, lastVersion: 2, inputs: [undefined] };
+  const comparing: ProposalInput = { type: callType, data: encodeCall(call) };
+  const machine = service();
+  let index = 0;
+  const timestamp = timestampAt(Date.UTC(2030, 0, 1));
+  const position = { partitionId: 1, term: 1, timestamp, restored: false };
+  const lastResultOf = (...inputs: ProposalInput[]): unknown => {
+    const entries = inputs.map((input) => ({ ...position, index: ++index, ...input }));
+    return resultOf((machine.apply(entries) as unknown[]).at(-1));
+  };
+  lastResultOf({ type: serviceStepType, data: encode(serviceStepCodec, step) }, comparing);
+  assert.deepEqual([lastResultOf(comparing), views.size], [true, 1]);
+  assert.deepEqual([lastResultOf(comparing, previous.encode(0), comparing), views.size], [true, 2]);
 });

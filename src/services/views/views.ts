@@ -60,7 +60,15 @@ interface LockedView {
 }
 
 /** JavaScript may come to refuse a private field to an object that is not extensible. */
-const lockedViews = new WeakMap<object, LockedView>();
+let lockedViews = new WeakMap<object, LockedView>();
+
+/**
+ * For after code without views may have frozen objects. The view of a frozen object holds the views
+ * that its parts had then, and may itself have become a constant. No call may be running.
+ */
+export function forgetLockedViews(): void {
+  lockedViews = new WeakMap();
+}
 
 /** What the application's code gets for a value of the state. */
 export function viewOf<Value>(value: Value): Value {
@@ -151,14 +159,19 @@ function saved(raw: object): object {
 function handedLockedViewOf(raw: object): object {
   const locked = lockedViewOf(raw);
   if (locked === undefined) return saved(raw);
-  const { unfilledTarget: target } = locked;
-  if (target !== undefined) {
-    for (const [name, value] of Object.entries(raw))
-      if (isObject(value)) Reflect.set(target, name, lastingViewOf(value));
-    Object.freeze(target);
+  if (locked.unfilledTarget !== undefined) {
+    fill(locked.unfilledTarget, raw);
     locked.unfilledTarget = undefined;
   }
   return locked.view;
+}
+
+/** Puts views into the target of a frozen object's view, unless it has them. */
+function fill(target: Fields, raw: object): void {
+  if (!Object.isExtensible(target)) return;
+  for (const [name, value] of Object.entries(raw))
+    if (isObject(value)) Reflect.set(target, name, lastingViewOf(value));
+  Object.freeze(target);
 }
 
 /** The view of an object, which is kept. That of a frozen object may still be unfilled. */
@@ -204,6 +217,8 @@ function frozenViewOf(raw: object): LockedView {
   const view = new Proxy(unfilledTarget, {
     get(target, name) {
       if (name === rawKey) return raw;
+      // An asynchronous read may reach a view that was forgotten before it was filled.
+      fill(target, raw);
       // This fills a frozen value, and saves a Date.
       viewOf((raw as Fields)[name]);
       return target[name];
