@@ -203,7 +203,9 @@ function valuesOf(object: object): { values: readonly unknown[]; count: number }
   if (types.isMap(object) || types.isSet(object)) {
     const values: unknown[] = [];
     for (const value of object.values()) if (values.push(value) === sampledItemsMax) break;
-    return { values, count: object.size };
+    // Frozen records may need no views, and are often the oldest.
+    const isTypical = values.every((value) => !isObject(value) || Object.isExtensible(value));
+    return { values: isTypical ? values : spreadValuesOf(object), count: object.size };
   }
   if (ArrayBuffer.isView(object) || wideKeyCounts.has(object)) return { values: [], count: 0 };
   const keys = keysOf(object, new Map());
@@ -212,4 +214,27 @@ function valuesOf(object: object): { values: readonly unknown[]; count: number }
     .slice(0, sampledPropertiesMax)
     .map((key): unknown => Object.getOwnPropertyDescriptor(object, key)?.value);
   return { values, count: keys.length };
+}
+
+/** By collection: keys at even distances, and its size when they were picked. */
+const spreadKeys = new WeakMap<object, { readonly keys: unknown[]; readonly size: number }>();
+
+/** The most entries that are walked for them, which takes some milliseconds. */
+const spreadCountMax = 1_048_576;
+
+/** Only a walk finds such values, so their keys serve until the collection has changed enough. */
+function spreadValuesOf(collection: Map<unknown, unknown> | Set<unknown>): unknown[] {
+  const size = Math.min(collection.size, spreadCountMax);
+  const gap = Math.max(1, size / sampledItemsMax);
+  let spread = spreadKeys.get(collection);
+  if (!spread?.keys.every((key) => collection.has(key)) || Math.abs(size - spread.size) > gap / 2) {
+    const iterator = collection.keys();
+    spread = { keys: [], size };
+    for (let count = 1; spread.keys.length < Math.min(size, sampledItemsMax); count++) {
+      const { value } = iterator.next();
+      if (count > (spread.keys.length + 0.5) * gap) spread.keys.push(value);
+    }
+    spreadKeys.set(collection, spread);
+  }
+  return spread.keys.map((key) => (types.isMap(collection) ? collection.get(key) : key));
 }

@@ -183,3 +183,18 @@ test('beside apply, commands keep their views until an entry of apply has run', 
   assert.deepEqual([lastResultOf(comparing), views.size], [true, 1]);
   assert.deepEqual([lastResultOf(comparing, previous.encode(0), comparing), views.size], [true, 2]);
 });
+
+test('frozen records at the beginning of a Map do not hide the others from the reserve', () => {
+  const guard = new Guard();
+  const state = new Map<number, object>();
+  const spare = (hasCommands: boolean) =>
+    heapNeedsOf(state, undefined, 0, guard.keptViews(hasCommands)).spareHeapBytes;
+  for (let page = 0; page < 32; page++) {
+    const command = guard.beginCommand('add', state, undefined, false);
+    for (const id of numbers(100))
+      (command.state as typeof state).set(100 * page + id, page < 8 ? freeze(parts(id)) : { id });
+    command.commit(undefined);
+    const share = (spare(true) - spare(false)) / (72 * 100 * (page - 7));
+    if (page === 31) assert.ok(share > 0.75 && share < 1.25, `${share} of the views`);
+  }
+});
