@@ -38,7 +38,7 @@ export const buildBugs: readonly SeededBug[] = [
     id: 'build-lacks-its-index',
     says: 'A build takes over although an index that it needs is gone.',
     ...onBranches,
-    seed: 2,
+    seed: 65,
     places: [{ function: 'lackOf', change: { returns: '[]' } }],
   },
   {

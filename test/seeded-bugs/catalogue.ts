@@ -537,7 +537,7 @@ export const seededBugs: readonly SeededBug[] = [
     id: 'sleep-without-leader',
     says: 'A follower sleeps on when the node of its leader falls silent.',
     profile: 'idle',
-    seed: 2,
+    seed: 3,
     places: [{ function: 'reviewExchange', change: { without: 'wakeDependents' } }],
   },
 

@@ -188,7 +188,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A ticket can be committed until its expiry is in the log.',
     profile: 'quick',
     model: 'tickets',
-    seed: 4,
+    seed: 2,
     places: [{ function: 'judgeDecision', change: { condition: 'never', at: 2 } }],
   },
   {
@@ -291,7 +291,7 @@ export const modelBugs: readonly SeededBug[] = [
     says: 'A node without a replica takes any answer of a new leader for a local read.',
     profile: 'leases',
     model: 'reads',
-    seed: 16,
+    seed: 256,
     places: [{ function: 'queryThere', change: { condition: 'always', at: 2 } }],
   },
   // Change feed

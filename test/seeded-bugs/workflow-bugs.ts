@@ -43,7 +43,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A run begins its undos while its children are under way.',
     profile: 'calm',
     model: 'workflows',
-    seed: 5,
+    seed: 4,
     places: [{ function: 'planUndo', change: { only: 'left', of: '||', at: 3 } }],
   },
   {
@@ -59,7 +59,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A run is retried although a catch has compensated one of its steps.',
     profile: 'calm',
     model: 'workflows',
-    seed: 1,
+    seed: 6,
     places: [{ function: 'sequelsOf', change: { returns: '[]' } }],
   },
   {
@@ -314,7 +314,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'After a retry, a wait takes a signal that came after a step which was undone.',
     profile: 'calm',
     model: 'workflows',
-    seed: 5,
+    seed: 1,
     places: [{ function: 'rewind', beside: 'droppedIn', change: { without: 'outdatedBy' } }],
   },
   {
