@@ -45,26 +45,28 @@ test('--watch keeps the state through edits, and tells of a crash', imitatesWind
   save('step.cjs', "module.exports = Number(require('./amount.cjs'));");
   save(
     'shop.mjs',
-    `import { command, defineMachine } from ${library};
+    `import { command, defineMachine, query } from ${library};
     import step from ${JSON.stringify(join(folder, 'step.cjs'))};
     process.send({ 'watch:require': [null] });
-    const add = command({ public: true }, (state) => [(state.total += step), process.pid]);
-    export const shop = defineMachine({ initial: () => ({ total: 0 }), commands: { add } });`,
+    const add = command({ public: true }, (state) => (state.total += step));
+    const queries = { processId: query({ public: true }, () => process.pid) };
+    export const shop = defineMachine({ initial: () => ({ total: 0 }), commands: { add }, queries });`,
   );
   const server = await serve(t, () => [join(folder, 'shop.mjs'), '--watch']);
-  const url = `http://${server.http}/v1/services/shop/add`;
-  const add = async () => (await (await fetch(url, { method: 'POST' })).json()) as [number, number];
-  await add();
+  const url = `http://${server.http}/v1/services/shop`;
+  const call = async (name: string) =>
+    (await (await fetch(`${url}/${name}`, { method: 'POST' })).json()) as number;
+  await call('add');
   save('amount.cjs', 'module.exports = ;');
   await server.nextLine('It starts again after the next edit');
   save('amount.cjs', 'module.exports = 10;');
   await server.nextLine('kommander ready');
-  const [total, processId] = await add();
-  assert.equal(total, 11);
-  process.kill(processId, 'SIGKILL');
+  assert.equal(await call('add'), 11);
+  process.kill(await call('processId'), 'SIGKILL');
   await server.nextLine('replays its latest commands');
   save('step.cjs', 'module.exports = 10;');
   await server.nextLine('kommander ready');
+  assert.equal(await call('add'), 21);
   await server.endGracefully('SIGKILL');
 });
 
