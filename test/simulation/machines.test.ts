@@ -27,6 +27,7 @@ import {
 import { watchedLog } from '../../src/testing/simulation/records/watched-log.ts';
 import { type SimulationResult, simulate } from '../../src/testing/simulation/run/simulate.ts';
 import { fileSnapshots } from '../../src/wal/snapshots/snapshot-files.ts';
+import { reached } from '../support/simulated-runs.ts';
 import { onlyInSoak, sized } from '../support/test-size.ts';
 import { keyValueProof } from './key-value-proof.ts';
 
@@ -190,6 +191,15 @@ test('logs without a machine are compacted as their option says, and all members
     assert.equal(sum.logOnlyHeld > 0, logOnlyCompaction === 'slowest');
     if (logOnlyCompaction === 'checkpoint') assert.ok(sum.logOnlySkipped > 0);
   }
+});
+
+test("the listeners of a new member may begin at the leader's checkpoint, also after a restart (slow)", async () => {
+  const settings = { logOnlyCompaction: 'checkpoint', checkpointEntries: 5 } as const;
+  const over = { machines: 'none', durationMs: 5_000, settings } as const;
+  // Before such a member's log has reached that checkpoint, seed 45 restarts it, and 81 sends it a
+  // second snapshot.
+  const sum = await reached('membership', [15, 18, 45, 81], over);
+  assert.ok(sum.logOnlySkipped > 0);
 });
 
 test(

@@ -24,9 +24,11 @@ export function noteMissedEntries(replicas: Replicas, partition: Partition, inde
   if (machine !== undefined || replicas.settings.savedIndex !== undefined) return;
   // What a named log skips has passed its limits.
   if (partition.namedLog !== undefined) return;
-  const throughIndex = originalIndex(gaps, skipToLeadersBase(replicas, partition, index));
+  const skippedIndex = originalIndex(gaps, skipToLeadersBase(replicas, partition, index));
   // Such a snapshot only says where a restored or recovered log begins.
-  if (throughIndex === 0) return;
+  if (skippedIndex === 0) return;
+  // An earlier snapshot may have moved the listeners beyond this one.
+  const throughIndex = Math.max(skippedIndex, partition.applyState.machineIndex);
   const { missedIndexes } = replicas.checkpoints;
   if (missedIndexes.has(partitionId) || missedIndexes.size < missedPartitionsMax) {
     missedIndexes.set(partitionId, throughIndex);

@@ -5,6 +5,7 @@
 import type { Partition } from '../../../node/replica/state/partition.ts';
 import type { NodeListeners } from '../../../node/shared/api/node.ts';
 import type { NodeOptions } from '../../../node/shared/api/options.ts';
+import { decodeNumber, metaKeys } from '../../../node/shared/index.ts';
 import type { CommittedEntry } from '../../../ports/state-machine.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import { membersOf } from '../../../raft/membership.ts';
@@ -58,7 +59,9 @@ export function logListeners(
       // A named log delivers all that it keeps.
       const isNamed = world.namedLogs?.records.has(partitionId) === true;
       const startIndex = (isNamed ? stored?.compactedIndex : stored?.base.index) ?? 0;
-      log.begin(Number(savedIndex?.(partitionId) ?? startIndex));
+      // A new member has noted the leader's last checkpoint, which may be ahead of its base.
+      const noted = host.durableView.metaAtStart?.get(metaKeys.restoredCheckpoint + partitionId);
+      log.begin(Number(savedIndex?.(partitionId) ?? Math.max(startIndex, decodeNumber(noted))));
       logs.set(partitionId, log);
     },
     entryRestored: onEntry,
@@ -91,7 +94,9 @@ export function noteSkipToCheckpoint(
   if (log === undefined) return;
   // A program that tells what it has saved must miss nothing.
   if (nodeProcess.layers?.settings.savedIndex !== undefined) return;
-  log.skipToSnapshot(index);
+  // The listeners of a new member begin after the leader's last checkpoint.
+  const base = nodeProcess.layers?.replicas.partitions.get(partitionId)?.snapshots.leadersBase;
+  log.skipToSnapshot(base?.snapshotIndex === index ? Math.max(index, base.index) : index);
   world.coverage.logOnlySkipped += 1;
   const { nodeId, durableBefore } = nodeProcess.host;
   const isAllowed =
@@ -120,4 +125,22 @@ export function noteLogOnly(world: World, nodeProcess: NodeProcess, partition: P
   const isHeld = partition.retention.limitedBy === 'slowestReplica';
   if (isHeld && !log.isHeld) coverage.logOnlyHeld += 1;
   log.isHeld = isHeld;
+  checkMissedIndex(world, nodeProcess, partition.id, log);
+}
+
+function checkMissedIndex(
+  world: World,
+  { host, layers }: NodeProcess,
+  partitionId: PartitionId,
+  log: WatchedLog,
+): void {
+  const index = layers?.replicas.checkpoints.missedIndexes.get(partitionId);
+  if (index === undefined) return;
+  if (index < log.missedIndex)
+    world.violation ??= new ViolationError(
+      'A node reports all entries that its listeners have missed',
+      `${host.nodeId} has missed those up to ${log.missedIndex}, but now says ${index}`,
+      partitionId,
+    );
+  log.missedIndex = index;
 }

@@ -9,6 +9,8 @@ export interface DurableView {
   readonly partitions: Map<PartitionId, StoredPartition>;
   /** Written and not synced yet. */
   unsynced: WalBatch[];
+  /** The node's metadata, as its last start has found it. */
+  metaAtStart?: ReadonlyMap<string, Uint8Array>;
 }
 
 export function newDurableView(): DurableView {
@@ -23,6 +25,7 @@ export function watchedWal(wal: Wal, view: DurableView): Wal {
       const contents = await wal.open(events);
       // After a recovery, the store holds exactly what it reports.
       view.unsynced = [];
+      view.metaAtStart = contents.meta;
       for (const stored of contents.partitions) {
         view.partitions.set(stored.partitionId, withoutData(stored));
       }

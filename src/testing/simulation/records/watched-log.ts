@@ -26,6 +26,8 @@ export interface WatchedLog {
   /** The start of the log at the last check, and whether a slow member held its compaction back. */
   compactedIndex: LogIndex | undefined;
   isHeld: boolean;
+  /** At the last check, the node reported that it has missed the entries up to this one. */
+  missedIndex: LogIndex;
 }
 
 export function watchedLog(order: AppliedOrder): WatchedLog {
@@ -39,6 +41,7 @@ export function watchedLog(order: AppliedOrder): WatchedLog {
   return {
     compactedIndex: undefined,
     isHeld: false,
+    missedIndex: 0,
     begin(baseIndex) {
       position = lastAppliedPosition(order, baseIndex);
     },
@@ -47,7 +50,7 @@ export function watchedLog(order: AppliedOrder): WatchedLog {
       position = noteApplied(order, from, entry, moment);
     },
     skipToSnapshot(index) {
-      jumpIndex = index;
+      jumpIndex = Math.max(jumpIndex, index);
     },
     get lastApplied() {
       return positionAfterSnapshot();
