@@ -1,4 +1,4 @@
-// One node of the broker. It publishes a few messages a second, and prints those of all nodes.
+// One node of the broker. It publishes a message a second, and prints those of all nodes.
 // README.md has the commands.
 
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -42,7 +42,7 @@ async function publishOrders(): Promise<void> {
     await publish(node, topic, order);
     const leader = node.leaderOf(node.partitionNamed(topic) ?? 0);
     console.log(`${nodeId} published ${order}, and ${leader} leads`);
-    await sleep(300);
+    await sleep(1_000);
   }
 }
 
