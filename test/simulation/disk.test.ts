@@ -293,3 +293,15 @@ test('two processes cannot have one disk', async () => {
   await at.begin();
   await assert.rejects(factOn(at), { code: 'WAL_LOCKED' });
 });
+
+test('a dead process writes nothing, even if something wakes it', async () => {
+  const at = place(1);
+  const dead = await at.begin();
+  await at.drive(dead.write(fact(1, true)));
+  at.crash('power');
+  const next = await at.begin();
+  void dead.write(fact(2, true));
+  await at.time.run(1_000);
+  await at.drive(next.close());
+  assert.equal(await factOn(at), 1);
+});

@@ -303,6 +303,9 @@ function openStore(disk: Disk, clock: ProcessClock): RocksDbHandle {
   return {
     identity: disk.identity,
     async write(operations, { sync }) {
+      // All simulated processes share one real one. So what is global there, such as the channel
+      // that wakes the calls of recipes, can run code of a dead process without its clock.
+      if (clock.isDead) return new Promise<never>(() => {});
       // Once RocksDB has run out of room, it refuses all writes until it is opened again.
       if (isExhausted) throw noteDiskFull(disk);
       if (disk.state === 'full') {
