@@ -193,6 +193,43 @@ for (const retry of [false, true]) {
   });
 }
 
+for (const restarts of [false, true]) {
+  test(`a new member reports the checkpoint as missed, also after a second snapshot below it${restarts ? ' and a restart' : ''} (slow)`, async () => {
+    await using cluster = clusterWith({ trailingEntries: 0, logOnlyCompaction: 'checkpoint' });
+    const log = await plainLog(cluster);
+    const hold = cluster.node('a').retain(1, await publish(log, 30), 'reader');
+    const keptIndex = await publish(log, 30);
+    await publish(log, 30);
+    await checkpoint(log);
+    const { checkpointIndex } = statusOn(log, 'a').log;
+    const heard: number[] = [];
+    const take = ({ entry }: { entry: CommittedEntry }) => void heard.push(numberOf(entry));
+    const reported: unknown[] = [];
+    const options: Partial<NodeOptions> = {
+      join: [cluster.seat('a').endpoint],
+      listeners: { entryRestored: take, entryReplicated: take },
+      logger({ name, fields }) {
+        if (name !== 'entries-missed') return;
+        // It gets no entry after its first snapshot.
+        if (reported.push(fields.throughIndex) === 1) cluster.isolate(['d'], 'cut');
+      },
+    };
+    await cluster.open('d', options);
+    await cluster.until(() => reported.length > 0, 'it has a snapshot');
+    await publish(log, 10);
+    hold.moveTo(keptIndex);
+    await checkpoint(log);
+    await cluster.until(() => statusOn(log, 'a').log.firstIndex === keptIndex, 'it compacts');
+    if (restarts) await cluster.crash('d');
+    cluster.network.heal();
+    if (restarts) await cluster.open('d', options);
+    await cluster.converge();
+    assert.equal(statusOn(log, 'd').log.firstIndex, keptIndex);
+    assert.deepEqual(heard, span(90, 100));
+    assert.deepEqual(reported, [checkpointIndex, checkpointIndex]);
+  });
+}
+
 test('a new member of the last release gets a log that begins there (slow)', async () => {
   await using cluster = clusterWith({
     trailingEntries: 30,
