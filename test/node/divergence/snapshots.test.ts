@@ -1,0 +1,63 @@
+// A replica in doubt can win an election. Its state must not then replace that of a replica which
+// is merely behind, as long as another voter may yet take over.
+
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { defineMachine } from '../../../src/index.ts';
+import { doubtElections } from '../../../src/node/replica/snapshots/sending.ts';
+import { nodeCluster } from '../../support/node-cluster.ts';
+
+const settings = { tickMs: 50, electionTicks: 6, trailingEntries: 0 };
+const electionMs = settings.tickMs * settings.electionTicks;
+const writeCount = 20;
+
+function counter(hasBug: () => boolean) {
+  return defineMachine({
+    initial: () => ({ count: 0 }),
+    commands: {
+      add(state) {
+        if (hasBug()) throw new TypeError('a bug');
+        state.count += 1;
+      },
+    },
+  });
+}
+
+/** "a" lacks a write and leads, "b" has all writes and is down, and "c" needs a snapshot. */
+async function ledInDoubt() {
+  let buggy: string | undefined;
+  const services = new Map(['a', 'b', 'c'].map((id) => [id, counter(() => id === buggy)]));
+  const serviceOf = (id: string) => services.get(id) as ReturnType<typeof counter>;
+  const cluster = nodeCluster({ settings, machine: (id) => serviceOf(id)() });
+  const handle = (id: string) => cluster.node(id).partition(1, serviceOf(id));
+  await cluster.openAll();
+  await cluster.makeLeader('b');
+  await cluster.close('c');
+  for (let written = 0; written < writeCount; written++) {
+    buggy = written === 0 ? 'a' : undefined;
+    await cluster.drive(handle('b').replicate({ name: 'add', input: undefined }));
+    await cluster.run(100);
+  }
+  await cluster.drive(cluster.node('b').checkpoint(1));
+  await cluster.run(1_000);
+  await cluster.crash('b');
+  await cluster.open('c');
+  await cluster.until(() => cluster.node('a').isLeader(1), 'the replica in doubt leads');
+  const countOn = (id: string) =>
+    cluster.drive(handle(id).read(({ count }) => count, { consistency: 'local' }));
+  return Object.assign(cluster, { countOn });
+}
+
+test('a replica that is behind gets no snapshot from a leader in doubt, but from its successor (slow)', async () => {
+  await using cluster = await ledInDoubt();
+  await cluster.run((doubtElections / 2) * electionMs);
+  await cluster.open('b');
+  await cluster.converge();
+  assert.equal(await cluster.countOn('c'), writeCount);
+});
+
+test('a leader in doubt that finds no successor sends its snapshot in the end (slow)', async () => {
+  await using cluster = await ledInDoubt();
+  await cluster.run((doubtElections + 3) * electionMs);
+  assert.equal(await cluster.countOn('c'), writeCount - 1);
+});
