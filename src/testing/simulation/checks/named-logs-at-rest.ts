@@ -2,9 +2,11 @@
 // limits, with the excess that the manual allows.
 
 import { must } from '../../../base/assert.ts';
+import type { Replicas } from '../../../node/replica/state/context.ts';
+import { clockToleranceMs } from '../../../time/steady-clock.ts';
 import { timestampWallMs } from '../../../time/timestamp.ts';
 import { hasPassed, type LoggedEntry, type LogRecord } from '../records/named-logs.ts';
-import { openProcesses, type Unsettled, type World } from '../world.ts';
+import { type NodeProcess, openProcesses, type Unsettled, type World } from '../world.ts';
 
 /** Entries go in groups, which may exceed a limit by an eighth. */
 const excessFactor = 9 / 8;
@@ -25,9 +27,8 @@ export function unsettledNamedLogs(world: World): Unsettled | undefined {
       const kept = entries.filter(
         ({ index }) => index > log.compactedIndex && index <= log.appliedIndex,
       );
-      const timeMs = layers.replicas.time.steadyClock.lastMs;
-      const delayMs = delayElections * world.settings.electionMs;
-      if (!exceedsLimits({ ...record, entries: kept }, timeMs - delayMs)) continue;
+      if (!exceedsLimits({ ...record, entries: kept }, dueTimeMs(world, layers.replicas.time)))
+        continue;
       const keep = JSON.stringify(record.periods.at(-1)?.keep);
       return { partitionId, what: `${host.nodeId} keeps entry ${kept[0]?.index} beyond ${keep}` };
     }
@@ -35,7 +36,19 @@ export function unsettledNamedLogs(world: World): Unsettled | undefined {
   return undefined;
 }
 
-function exceedsLimits(copy: LogRecord, timeMs: number): boolean {
+/**
+ * The time by which a node must have dropped entries. There is none while no peer has agreed with
+ * its clock, provided that the times really differ: four clocks can lie too far apart for any two.
+ */
+function dueTimeMs(world: World, { start, steadyClock }: Replicas['time']): number | undefined {
+  const differs = ({ layers }: NodeProcess): boolean =>
+    layers !== undefined &&
+    Math.abs(layers.replicas.time.steadyClock.lastMs - steadyClock.lastMs) > clockToleranceMs;
+  if (start !== undefined && openProcesses(world).some(differs)) return undefined;
+  return steadyClock.lastMs - delayElections * world.settings.electionMs;
+}
+
+function exceedsLimits(copy: LogRecord, timeMs: number | undefined): boolean {
   const { entries, periods } = copy;
   const { bytes = Infinity, ms = Infinity } = must(periods.at(-1), 'a log has limits').keep;
   const limits = { bytes: excessFactor * bytes, ms: excessFactor * ms };
