@@ -27,13 +27,14 @@ interface Write {
   readonly on?: readonly NodeId[];
 }
 
-function serviceOf(nodeId: NodeId) {
+/** @param failedIndexes gets the index of each write that this node gets wrong, by its id */
+function serviceOf(nodeId: NodeId, failedIndexes: Map<number, number>) {
   return defineMachine({
-    initial: () => ({ ids: [] as number[], mistakeCount: 0 }),
+    initial: () => ({ ids: [] as number[] }),
     commands: {
-      write(state, { id, mistake, on }: Write, { refuse }: CommandContext) {
+      write(state, { id, mistake, on }: Write, { refuse, entry }: CommandContext) {
         if (!on?.includes(nodeId)) return state.ids.push(id) && id;
-        state.mistakeCount += 1;
+        failedIndexes.set(id, entry.index);
         if (mistake === 'bug') throw new TypeError('a mistake');
         return mistake === 'refusal' ? refuse('MISTAKE') : -id;
       },
@@ -47,6 +48,8 @@ interface Story {
   readonly services: ReadonlyMap<NodeId, ReturnType<typeof serviceOf>>;
   /** The node that makes mistakes among faults. */
   readonly odd: NodeId;
+  /** Outside of the state, because a command that fails leaves nothing there. */
+  readonly failedIndexes: ReadonlyMap<number, number>;
   writeCount: number;
   /** Grows when the odd node starts or any replica is restored, which loses outcomes. */
   lossCount: number;
@@ -70,9 +73,18 @@ export const model: Model<StateMachine, keyof typeof counters> = {
   }),
   begin(run) {
     const { nodeIds } = run.settings;
-    const services = new Map(nodeIds.map((nodeId) => [nodeId, serviceOf(nodeId)]));
+    const failedIndexes = new Map<number, number>();
+    const services = new Map(nodeIds.map((nodeId) => [nodeId, serviceOf(nodeId, failedIndexes)]));
     const odd = oneOf(run.random, nodeIds);
-    const story: Story = { run, services, odd, writeCount: 0, lossCount: 0, isSpread: false };
+    const story: Story = {
+      run,
+      services,
+      odd,
+      failedIndexes,
+      writeCount: 0,
+      lossCount: 0,
+      isSpread: false,
+    };
     return {
       stateMachine: (_, nodeId) => watched(story, nodeId),
       isAltered: () => true,
@@ -102,11 +114,24 @@ export const model: Model<StateMachine, keyof typeof counters> = {
 function watched(story: Story, nodeId: NodeId): StateMachine {
   const machine = must(story.services.get(nodeId), 'every node has the service')();
   const restore = must(machine.restore?.bind(machine), 'a typed machine restores');
+  const apply = machine.apply.bind(machine);
+  let isJustRestored = false;
   if (nodeId === story.odd) story.lossCount += 1;
   machine.restore = async (data) => {
     story.lossCount += 1;
     await restore(data);
-    story.isSpread ||= nodeId !== story.odd && machine.state.mistakeCount > 0;
+    isJustRestored = true;
+  };
+  // Only the next entry tells which writes the snapshot should have.
+  machine.apply = (entries) => {
+    if (isJustRestored && nodeId !== story.odd) {
+      const nextIndex = must(entries[0], 'a batch has entries').index;
+      story.isSpread ||= story.failedIndexes
+        .entries()
+        .some(([id, index]) => index < nextIndex && !machine.state.ids.includes(id));
+    }
+    isJustRestored = false;
+    return apply(entries);
   };
   return machine;
 }
