@@ -7,6 +7,7 @@ import { KommanderError } from '../../../../src/index.ts';
 import type { Operation } from '../../../../src/services/commands/operations.ts';
 import { oneOf } from '../../../../src/testing/simulation/plan/options.ts';
 import type { WorkflowMachine } from '../../../../src/workflows/index.ts';
+import { planRoom } from '../../../../src/workflows/service/room-step.ts';
 import type { State } from '../../../../src/workflows/service/state.ts';
 import { checkShard } from '../../../support/workflow-invariants.ts';
 import type { ModelRun } from '../support/model.ts';
@@ -37,6 +38,8 @@ interface Reply {
 
 /** The invariants read a whole shard, so they are checked after one command in so many. */
 const checkedOneIn = 8;
+/** More than the runs of any seed take. The model `workflow-limits` has small rooms. */
+const room = { runBytes: 2 ** 30, unsettledBytes: 2 ** 30 };
 
 interface Timer extends Address {
   readonly id: string;
@@ -204,6 +207,7 @@ export class SingleCopy {
       const shard = this.#state.get(key);
       if (shard !== undefined && this.#run.random.below(checkedOneIn) === 0) checkShard(shard);
       for (const effect of effects) effect();
+      if (shard?.held?.size && shard.room === undefined) this.#tellRoom();
       return { result };
     } catch (error) {
       const what = (): string => `${command} ${JSON.stringify(input)}: ${(error as Error).stack}`;
@@ -214,6 +218,12 @@ export class SingleCopy {
       );
       return { refusal: refusal ?? { code: 'COMMAND_FAILED' } };
     }
+  }
+
+  /** A leader does this at once. It matters only when runs have outgrown their first room. */
+  #tellRoom(): void {
+    for (const task of planRoom(this.#state, room, this.#run.wallMs()))
+      this.#execute({ command: 'makeRoom', key: task.key }, task);
   }
 
   #emit(event: object): void {
