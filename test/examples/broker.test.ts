@@ -11,6 +11,7 @@ import { consume, offsets, publish } from '../../examples/broker/broker.ts';
 import { NodeProcess } from '../support/node-process.ts';
 import { inDirectory, read, withFreePorts } from '../support/pages.ts';
 import { freeMembers } from '../support/ports.ts';
+import { expectWarnings } from '../support/warnings.ts';
 
 function ordersIn(text: string, verb: 'got' | 'published'): string[] {
   return text.match(new RegExp(`(?<=${verb} )order \\w{8}`, 'g')) ?? [];
@@ -48,6 +49,8 @@ test('the manual shows the broker of the example', () => {
 });
 
 test('every consumer gets every message through a kill and new machines', async (t) => {
+  // "c" still runs when it is replaced, and may hear of that before it is killed.
+  expectWarnings(t, 'node-removed');
   await inDirectory(async (cwd) => {
     const main = await withFreePorts(read('examples/broker/main.ts'));
     await writeFile(path.join(cwd, 'main.ts'), main);
