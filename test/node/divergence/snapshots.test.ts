@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { defineMachine } from '../../../src/index.ts';
-import { doubtElections } from '../../../src/node/replica/snapshots/sending.ts';
+import { doubtElections } from '../../../src/node/replica/divergence/withholding.ts';
 import { nodeCluster } from '../../support/node-cluster.ts';
 
 const settings = { tickMs: 50, electionTicks: 6, trailingEntries: 0 };
@@ -61,3 +61,25 @@ test('a leader in doubt that finds no successor sends its snapshot in the end (s
   await cluster.run((doubtElections + 3) * electionMs);
   assert.equal(await cluster.countOn('c'), writeCount - 1);
 });
+
+for (const how of ['cut', 'drop'] as const) {
+  test(`a link that fails again and again (${how}) does not prolong the wait for a successor (slow)`, async () => {
+    await using cluster = await ledInDoubt();
+    for (let round = 0; round < 3; round++) {
+      await cluster.run((doubtElections - 2) * electionMs);
+      cluster.isolate(['c'], how);
+      // A short cut only ends the transfer. A longer silence also ends the term.
+      await cluster.run(how === 'cut' ? settings.tickMs : 3 * electionMs);
+      cluster.network.setLink('a', 'c', 'up');
+      cluster.network.setLink('c', 'a', 'up');
+    }
+    await cluster.run((doubtElections / 2) * electionMs);
+    const [leader, receiver] = ['a', 'c'].map((id) =>
+      cluster
+        .node(id)
+        .status()
+        .partitions.find(({ partitionId }) => partitionId === 1),
+    );
+    assert.equal(receiver?.lastIndex, leader?.lastIndex);
+  });
+}

@@ -128,6 +128,7 @@ export function newDoubt(
     isKept: false,
     isResumed: false,
     isLogged: false,
+    withheldTicks: new Map(),
   };
 }
 
@@ -159,6 +160,8 @@ export function reviewDoubt(replicas: Replicas, partition: Partition): void {
   setFenced(replicas, partition, { doubt, isFenced: ruling === 'fenced' });
   if (!doubt.isFenced) return;
   handOver(replicas, partition, doubt);
+  const leader = replicas.peers.nodeIds.get(partition.raft.leader ?? 0) ?? '';
+  if (doubt.dissenters.has(leader) && !outcomes.weights.has(leader)) doubt.withheldTicks.clear();
   if (doubt.isLogged || !doubt.isChecked) return;
   doubt.isLogged = true;
   const fields = { partitionId: partition.id, index: doubt.index, reason: doubtText(doubt) };

@@ -83,6 +83,11 @@ export interface SuspectedDivergence {
   readonly isResumed: boolean;
   /** The event `replica-in-doubt` has been logged. */
   isLogged: boolean;
+  /**
+   * By peer, the ticks for which this replica, as a fenced leader, has withheld its snapshot. They
+   * add up over transfers and terms, until the peer has the snapshot or a successor leads.
+   */
+  readonly withheldTicks: Map<NodeId, number>;
 }
 
 /** A partition that has got state from a replica, by a split or merge. */

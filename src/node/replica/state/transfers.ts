@@ -41,8 +41,6 @@ export interface SnapshotSend extends Transfer {
   recentBytes: number;
   /** Ticks since the last announcement, or since the receiver last made progress. */
   silentTicks: number;
-  /** Ticks in which nothing was sent, because the leader's replica was in doubt. */
-  withheldTicks: number;
 }
 
 /** A snapshot whose pieces this node sends on behalf of another leader. */
