@@ -150,6 +150,22 @@ test('a feed from the first entry does not begin among those that are about to g
   assert.deepEqual(await numbersFrom(log, 'a'), span(90, 100));
 });
 
+for (const from of ['first', new Date(0)] as const) {
+  test(`a feed from ${from === 'first' ? 'the first entry' : 'a time'} skips nothing for a limit that was lifted while its node was away (slow)`, async () => {
+    await using log = await namedLog({ ms: 3_000 });
+    const { cluster, id } = log;
+    await publish(log, 20);
+    await cluster.converge(id);
+    cluster.isolate(['c']);
+    await cluster.leader(0).catch(() => {});
+    await cluster.drive(cluster.node('a').setRetention(id, {}));
+    await cluster.run(5_000);
+    await publish(log, 1);
+    cluster.network.heal();
+    assert.equal(await nextNumber(log, cluster.node('c').entries(id, { from })), 0);
+  });
+}
+
 test('a survivor without a leader still gives its entries from the first', async () => {
   await using log = await namedLog({ bytes: 1_000 });
   await publish(log, 30);

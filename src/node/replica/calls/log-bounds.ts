@@ -39,7 +39,8 @@ async function boundsHere(
   limits: WaitLimits,
 ): Promise<LogBounds> {
   await waited<ReadResult>(limits, (wait) => submitRead(replicas, partition, wait));
-  return { firstIndex: firstKeptIndex(partition), lastIndex: partition.applyState.lastApplied };
+  const lastIndex = partition.applyState.lastApplied;
+  return { firstIndex: await firstKeptIndex(replicas, partition), lastIndex };
 }
 
 export const boundsTopic: Topic<PartitionId, LogBounds, Replicas> = {

@@ -102,7 +102,7 @@ async function dropDue(
 ): Promise<void> {
   const work = replicas.namedLogs;
   work.isConfirming = true;
-  if (await tryConfirmLimits(replicas)) {
+  if (await tryConfirmLimits(replicas, 2 * replicas.settings.electionMs)) {
     for (const [partition, dueIndex] of dueIndexes) {
       const savedIndex = tellsSavedIndex(replicas, partition)
         ? await savedStoredIndex(replicas, partition)
@@ -116,9 +116,9 @@ async function dropDue(
 }
 
 /** Full disks may leave partition 0 without a leader, and only dropped entries can free them. */
-async function tryConfirmLimits(replicas: Replicas): Promise<boolean> {
+async function tryConfirmLimits(replicas: Replicas, timeoutMs: number): Promise<boolean> {
   try {
-    await replicas.owner.refreshMap(limitsIn(replicas, 2 * replicas.settings.electionMs));
+    await replicas.owner.refreshMap(limitsIn(replicas, timeoutMs));
     return true;
   } catch (error) {
     const level = isKommanderError(error) ? 'debug' : 'error';
@@ -164,8 +164,16 @@ function canStoreBase(replicas: Replicas, partition: Partition): boolean {
   return applyState.lastApplied > storage.baseIndex;
 }
 
-/** The first entry that this replica means to keep, as a stored index. */
-export function firstKeptIndex(partition: Partition): LogIndex {
+/**
+ * The first entry that this replica means to keep, as a stored index. Due entries count as kept
+ * unless the limits are confirmed, because a feed would otherwise skip what a raised limit saves.
+ */
+export async function firstKeptIndex(replicas: Replicas, partition: Partition): Promise<LogIndex> {
   const dueIndex = Math.min(partition.namedLog?.dueIndex ?? 0, unheldIndex(partition));
-  return Math.max(partition.raft.log.compactedIndex, dueIndex) + 1;
+  // The wait must be well within the two election timeouts that a feed gives to one attempt.
+  const isConfirmed =
+    dueIndex > partition.raft.log.compactedIndex &&
+    (await tryConfirmLimits(replicas, replicas.settings.electionMs / 2));
+  const passedIndex = isConfirmed ? droppableIndex(replicas, partition, dueIndex) : 0;
+  return Math.max(partition.raft.log.compactedIndex, passedIndex) + 1;
 }
