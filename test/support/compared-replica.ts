@@ -39,6 +39,7 @@ export interface ComparedReplica {
 /** @param members one letter for each, all of them voters that are in contact */
 export function comparedReplica(members = 'abc'): ComparedReplica {
   const replicaIds = new Map(Array.from(members).map((nodeId, at) => [nodeId, at + 1]));
+  const nodeIds = new Map([...replicaIds].map(([nodeId, id]) => [id, nodeId]));
   const progress = new Map([...replicaIds.values()].map((id) => [id, {}]));
   const confState = { voters: [...progress.keys()], votersOutgoing: [] };
   const hasher = { hashes: [] as number[] };
@@ -59,7 +60,7 @@ export function comparedReplica(members = 'abc'): ComparedReplica {
   const table = new Map(others.map((nodeId) => [nodeId, { isConnected: true, lastSeenTick: 0 }]));
   const replicas = {
     ...{ settings, node, massEvents: new Map(), writer: { meta } },
-    peers: { settings, node, replicaIds, table },
+    peers: { settings, node, replicaIds, nodeIds, table },
     partitions: new Map([[1, partition]]),
     comparisons: newComparisons(),
     outcomes: newNodeOutcomes(),

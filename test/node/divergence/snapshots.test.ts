@@ -4,7 +4,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { defineMachine } from '../../../src/index.ts';
-import { doubtElections } from '../../../src/node/replica/divergence/withholding.ts';
+import { doubtElections } from '../../../src/node/replica/snapshots/withholding.ts';
 import { nodeCluster } from '../../support/node-cluster.ts';
 
 const settings = { tickMs: 50, electionTicks: 6, trailingEntries: 0 };

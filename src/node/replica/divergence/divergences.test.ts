@@ -8,6 +8,7 @@ import {
   refusal,
 } from '../../../../test/support/compared-replica.ts';
 import { metaKeys } from '../../shared/index.ts';
+import { doubtElections, forgetWithheld, tryWithhold } from '../snapshots/withholding.ts';
 import type { Difference, SuspectedDivergence } from '../state/outcomes.ts';
 import { isInDoubt } from '../state/partition.ts';
 import {
@@ -75,6 +76,28 @@ test('a worse difference replaces a doubt and keeps its dissenters, and a milder
     dissenters: ['b', 'c', 'd'],
     outcome: '2 0',
   });
+});
+
+test('a snapshot is withheld anew after one has arrived, or a dissenter has led', () => {
+  const replica = comparedReplica();
+  const { replicas, partition } = replica;
+  const allTicks = doubtElections * replicas.settings.electionTicks;
+  function withheldTicks(): number {
+    let ticks = 0;
+    while (tryWithhold(replicas, partition, 'c')) ticks += 1;
+    return ticks;
+  }
+  function ledBy(leader: number): number {
+    partition.raft.leader = leader;
+    review(replica);
+    return withheldTicks();
+  }
+  assert.equal(withheldTicks(), 0);
+  differ(replica, 'lacking');
+  assert.equal(withheldTicks(), allTicks);
+  forgetWithheld(partition, 'c');
+  assert.equal(withheldTicks(), allTicks);
+  assert.deepEqual([ledBy(3), ledBy(2)], [0, allTicks]);
 });
 
 test('a fence stays when a difference follows that alone would raise none', () => {

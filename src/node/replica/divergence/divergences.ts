@@ -26,6 +26,7 @@ import { transferCandidates } from '../leadership/successors.ts';
 import { observeMassEvent } from '../mass-events.ts';
 import { settleReads } from '../reads/reads.ts';
 import { isLeading } from '../replicas.ts';
+import { noteSuccessor } from '../snapshots/withholding.ts';
 import type { Replicas } from '../state/context.ts';
 import { comparisonsOf } from '../state/divergence.ts';
 import type { Difference, SuspectedDivergence } from '../state/outcomes.ts';
@@ -161,7 +162,7 @@ export function reviewDoubt(replicas: Replicas, partition: Partition): void {
   if (!doubt.isFenced) return;
   handOver(replicas, partition, doubt);
   const leader = replicas.peers.nodeIds.get(partition.raft.leader ?? 0) ?? '';
-  if (doubt.dissenters.has(leader) && !outcomes.weights.has(leader)) doubt.withheldTicks.clear();
+  if (doubt.dissenters.has(leader) && !outcomes.weights.has(leader)) noteSuccessor(partition);
   if (doubt.isLogged || !doubt.isChecked) return;
   doubt.isLogged = true;
   const fields = { partitionId: partition.id, index: doubt.index, reason: doubtText(doubt) };

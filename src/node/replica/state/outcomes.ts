@@ -86,6 +86,7 @@ export interface SuspectedDivergence {
   /**
    * By peer, the ticks for which this replica, as a fenced leader, has withheld its snapshot. They
    * add up over transfers and terms, until the peer has the snapshot or a successor leads.
+   * @owner replica/snapshots
    */
   readonly withheldTicks: Map<NodeId, number>;
 }

@@ -23,3 +23,8 @@ export function tryWithhold({ settings }: Replicas, partition: Partition, peer: 
 export function forgetWithheld({ outcomes }: Partition, peer: NodeId): void {
   outcomes?.suspectedDivergence?.withheldTicks.delete(peer);
 }
+
+/** Called while a trusted replica leads. If this one wins a later election, it waits again. */
+export function noteSuccessor({ outcomes }: Partition): void {
+  outcomes?.suspectedDivergence?.withheldTicks.clear();
+}
