@@ -25,7 +25,7 @@ import { callLeader } from '../leadership/leader-calls.ts';
 import { transferCandidates } from '../leadership/successors.ts';
 import { observeMassEvent } from '../mass-events.ts';
 import { settleReads } from '../reads/reads.ts';
-import { isLeading } from '../replicas.ts';
+import { isLeading, leaderNode } from '../replicas.ts';
 import { noteSuccessor } from '../snapshots/withholding.ts';
 import type { Replicas } from '../state/context.ts';
 import { comparisonsOf } from '../state/divergence.ts';
@@ -161,7 +161,7 @@ export function reviewDoubt(replicas: Replicas, partition: Partition): void {
   setFenced(replicas, partition, { doubt, isFenced: ruling === 'fenced' });
   if (!doubt.isFenced) return;
   handOver(replicas, partition, doubt);
-  const leader = replicas.peers.nodeIds.get(partition.raft.leader ?? 0) ?? '';
+  const leader = leaderNode(replicas, partition) ?? '';
   if (doubt.dissenters.has(leader) && !outcomes.weights.has(leader)) noteSuccessor(partition);
   if (doubt.isLogged || !doubt.isChecked) return;
   doubt.isLogged = true;
