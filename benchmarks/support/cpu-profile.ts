@@ -38,15 +38,17 @@ export interface ProfileSummary {
   readonly functions: readonly FunctionTime[];
 }
 
-/** First match decides. */
+/** First match decides. A benchmark runs either the sources or the compiled code. */
 const layers: readonly (readonly [pattern: RegExp, layer: string])[] = [
-  [/\/src\/raft\//, 'core'],
-  [/\/src\/node\//, 'node'],
-  [/\/src\/ports\/run\.ts|\/src\/transport\/(?:frame|wire)|\/src\/base\/bytes\.ts/, 'codec'],
-  [/\/src\/transport\//, 'transport'],
-  [/\/src\/wal\//, 'wal'],
   [/@nxtedition|abstract-level/, 'rocksdb binding'],
-  [/\/src\//, 'other of ours'],
+  [/\/node_modules\//, 'libraries'],
+  [/\/(?:src|dist)\/raft\//, 'core'],
+  [/\/(?:src|dist)\/node\//, 'node'],
+  [/\/(?:src|dist)\/(?:node-)?services\//, 'services'],
+  [/\/(?:src|dist)\/(?:ports\/run\.|transport\/(?:frame|wire)|base\/bytes\.)/, 'codec'],
+  [/\/(?:src|dist)\/transport\//, 'transport'],
+  [/\/(?:src|dist)\/wal\//, 'wal'],
+  [/\/(?:src|dist)\//, 'other of ours'],
   [/\/benchmarks\//, 'load'],
   [
     /^node:internal\/(?:http2|stream|js_stream)|^node:(?:http2|net|stream)|^node:.*stream/,
