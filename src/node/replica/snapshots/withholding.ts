@@ -9,13 +9,18 @@ import type { Partition } from '../state/partition.ts';
 /** Election timeouts for which a leader in doubt withholds its snapshot. */
 export const doubtElections = 10;
 
-/** Whether the transfer to the peer must wait in this tick, which is then counted. */
-export function tryWithhold({ settings }: Replicas, partition: Partition, peer: NodeId): boolean {
+/** Whether the transfer to the peer must wait, even if it has begun before the doubt. */
+export function isWithheld({ settings }: Replicas, partition: Partition, peer: NodeId): boolean {
   const doubt = partition.outcomes?.suspectedDivergence;
   if (doubt?.isFenced !== true) return false;
-  const ticks = doubt.withheldTicks.get(peer) ?? 0;
-  if (ticks >= doubtElections * settings.electionTicks) return false;
-  doubt.withheldTicks.set(peer, ticks + 1);
+  return (doubt.withheldTicks.get(peer) ?? 0) < doubtElections * settings.electionTicks;
+}
+
+/** Whether the transfer to the peer must wait in this tick, which is then counted. */
+export function tryWithhold(replicas: Replicas, partition: Partition, peer: NodeId): boolean {
+  if (!isWithheld(replicas, partition, peer)) return false;
+  const ticks = partition.outcomes?.suspectedDivergence?.withheldTicks;
+  ticks?.set(peer, (ticks.get(peer) ?? 0) + 1);
   return true;
 }
 
