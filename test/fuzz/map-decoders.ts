@@ -138,7 +138,9 @@ export const mapDecoders: readonly Decoder[] = [
   described('earlier-members', membersRecordCodec, [
     { knownIndex: 2, baseIndex: 300, changes: [{ endIndex: 9, confState: emptyConfState }] },
   ]),
-  described('log-bounds', boundsTopic.response, [{ firstIndex: 9, lastIndex: 300 }]),
+  described('log-bounds', boundsTopic.response, [
+    { firstIndex: 9, lastIndex: 300, passedTimestamp: 7 },
+  ]),
   described('log-extents', sections.logs.codec, [[{ partitionId: 2, firstIndex: 9, bytes: 300 }]]),
   described('hash-spaces', spacesCodec, [[{ partitionId: 7, space: 2 }]]),
   described('session-ages', agesCodec, [[{ partitionId: 1, marks: [{ index: 9, ageMs: 5_000 }] }]]),

@@ -8,6 +8,7 @@ import { processClock } from '../../../src/testing/simulation/platform/process-c
 import { timestampsPerMs } from '../../../src/time/timestamp.ts';
 import { opened } from '../../support/backups.ts';
 import { dateOf } from '../../support/continuous-backups.ts';
+import { codeOf } from '../../support/node-cluster.ts';
 import {
   namedLog,
   numberOf,
@@ -108,6 +109,21 @@ test('a feed from the end that is read too late fails, and skips nothing', async
   await publish(log, 100);
   await log.cluster.run(reviewsMs);
   assert.equal((await log.cluster.driveFailure(feed.next())).code, 'ENTRIES_COMPACTED');
+});
+
+test('a feed that learns the end too late fails, and skips no write of its node', async () => {
+  await using log = await namedLog({ bytes: 1_000 });
+  const { cluster, id } = log;
+  await publish(log, 10);
+  await cluster.run(reviewsMs);
+  // The first request for the end is lost.
+  cluster.isolate(['c']);
+  const first = cluster.node('c').entries(id, { from: 'end' }).next();
+  const outcome = first.then(({ value }) => value && numberOf(value), codeOf);
+  await cluster.run(0);
+  cluster.network.heal();
+  await publish(log, 100, { nodeId: 'c' });
+  assert.match(String(await cluster.drive(outcome)), /^(10|ENTRIES_COMPACTED)$/);
 });
 
 test('the end of a replica that is behind is that of the leader', async () => {

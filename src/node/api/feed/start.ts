@@ -77,6 +77,10 @@ export async function findEnd(
   const bounds = await awaitBounds(api, cursor);
   const lastIndex = originalIndex(gapsOf(api.cluster.genesis.gaps, partitionId), bounds.lastIndex);
   const end = { lastIndex, timestamp: timestampOfCall(api, call) };
+  // The answer has come so late that entries from after the call have passed a limit. A search
+  // would skip them silently, so the feed begins before them, and fails if the log does not.
+  if (bounds.passedTimestamp > end.timestamp)
+    return { ...end, index: lowestIndex(api, partitionId) };
   const { index } = await search(api, cursor, bounds, isUpTo(end));
   return { ...end, index };
 }

@@ -2,6 +2,7 @@
 // replica answers if it can, and otherwise the leader.
 
 import { extensible, whole } from '../../../base/codec.ts';
+import type { Timestamp } from '../../../ports/clock.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { LogIndex } from '../../../raft/types.ts';
 import { type Topic, throwWithoutEffect } from '../../peers/index.ts';
@@ -9,6 +10,7 @@ import type { ReadResult, WaitLimits } from '../../shared/index.ts';
 import { limitsIn, waited } from '../../shared/index.ts';
 import { callLeader, ledPartition } from '../leadership/leader-calls.ts';
 import { submitRead } from '../reads/reads.ts';
+import { timestampBefore } from '../snapshots/log-limits.ts';
 import { firstKeptIndex } from '../snapshots/named-logs.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -20,6 +22,8 @@ export interface LogBounds {
   readonly firstIndex: LogIndex;
   /** Not below any entry that was committed before the call. */
   readonly lastIndex: LogIndex;
+  /** Of the newest entry before `firstIndex`; 0 if it is not known. */
+  readonly passedTimestamp: Timestamp;
 }
 
 /** One attempt. @throws NO_LEADER, PEER_UNAVAILABLE, and as a linearizable read */
@@ -40,7 +44,8 @@ async function boundsHere(
 ): Promise<LogBounds> {
   await waited<ReadResult>(limits, (wait) => submitRead(replicas, partition, wait));
   const lastIndex = partition.applyState.lastApplied;
-  return { firstIndex: await firstKeptIndex(replicas, partition), lastIndex };
+  const firstIndex = await firstKeptIndex(replicas, partition);
+  return { firstIndex, lastIndex, passedTimestamp: timestampBefore(partition, firstIndex) };
 }
 
 export const boundsTopic: Topic<PartitionId, LogBounds, Replicas> = {
@@ -48,8 +53,8 @@ export const boundsTopic: Topic<PartitionId, LogBounds, Replicas> = {
   isReadOnly: true,
   request: whole,
   response: extensible<LogBounds>(
-    { firstIndex: whole, lastIndex: whole },
-    { firstIndex: 1, lastIndex: 0 },
+    { firstIndex: whole, lastIndex: whole, passedTimestamp: whole },
+    { firstIndex: 1, lastIndex: 0, passedTimestamp: 0 },
   ),
   answer: (replicas, id) => boundsHere(replicas, ledPartition(replicas, id), limitsIn(replicas)),
 };
