@@ -182,6 +182,27 @@ for (const from of ['first', new Date(0)] as const) {
   });
 }
 
+test('a feed that waits for the confirmation of the limits ends at its signal', async () => {
+  await using log = await namedLog({ bytes: 1_000 });
+  const { cluster, id } = log;
+  await cluster.makeLeader('b', 0);
+  await cluster.run(reviewsMs);
+  await publish(log, 100);
+  const replica = must(cluster.seat('c').layers?.replicas.partitions.get(id), 'it is open');
+  const isDue = () => (replica.namedLog?.dueIndex ?? 0) > replica.raft.log.compactedIndex;
+  await cluster.until(isDue, 'entries are due');
+  await cluster.crash('b');
+  const ending = new AbortController();
+  let outcome: unknown = 'waits';
+  const first = cluster.node('c').entries(id, { from: 'first', signal: ending.signal }).next();
+  void first.catch(codeOf).then((result) => (outcome = result));
+  await cluster.run(20);
+  assert.equal(outcome, 'waits');
+  ending.abort();
+  await cluster.run(1);
+  assert.equal(outcome, 'ABORTED');
+});
+
 test('a survivor without a leader still gives its entries from the first', async () => {
   await using log = await namedLog({ bytes: 1_000 });
   await publish(log, 30);

@@ -77,12 +77,12 @@ export async function findEnd(
   const bounds = await awaitBounds(api, cursor);
   const lastIndex = originalIndex(gapsOf(api.cluster.genesis.gaps, partitionId), bounds.lastIndex);
   const end = { lastIndex, timestamp: timestampOfCall(api, call) };
-  // The answer has come so late that entries from after the call have passed a limit. A search
-  // would skip them silently, so the feed begins before them, and fails if the log does not.
-  if (bounds.passedTimestamp > end.timestamp)
-    return { ...end, index: lowestIndex(api, partitionId) };
-  const { index } = await search(api, cursor, bounds, isUpTo(end));
-  return { ...end, index };
+  const { index, earlyIndex } = await search(api, cursor, bounds, isUpTo(end));
+  // The search passes over entries that are gone. Unless those are known to be from before the
+  // call, the feed begins before them, and so fails.
+  const isKeptSinceCall = bounds.passedTimestamp <= end.timestamp;
+  const safeIndex = isKeptSinceCall ? bounds.firstIndex : lowestIndex(api, partitionId);
+  return { ...end, index: Math.min(index, Math.max(safeIndex, earlyIndex + 1)) };
 }
 
 export function startAtEnd(end: FeedEnd): FeedStart {
@@ -177,28 +177,33 @@ function attemptLimits(api: Api, { deadlineMs, signal }: WaitLimits): WaitLimits
   return { deadlineMs: Math.min(deadlineMs, attemptEndMs), signal };
 }
 
-/** The first entry that is not early, or the one after the end. Each step halves the range. */
+/**
+ * The first entry that is not early, or the one after the end. Each step halves the range.
+ * `earlyIndex` is the last early entry that was read, or 0.
+ */
 async function search(
   api: Api,
   cursor: Cursor,
   bounds: LogBounds,
   isEarly: IsEarly,
-): Promise<FeedStart> {
+): Promise<FeedStart & { readonly earlyIndex: LogIndex }> {
   const { partitionId } = cursor;
   const gaps = gapsOf(api.cluster.genesis.gaps, partitionId);
   const isEarlyEntry = (entry: Entry): boolean =>
     isEarly({ index: originalIndex(gaps, entry.index), timestamp: payloadTimestamp(entry) });
   let low = isNamed(api, partitionId) ? bounds.firstIndex : lowestIndex(api, partitionId);
   let high = bounds.lastIndex + 1;
+  let earlyIndex = 0;
   // Most feeds begin near the end.
   for (let middle = high - 1; low < high; middle = low + Math.floor((high - low) / 2)) {
     const { entries, keptIndex } = await stampedEntries(api, cursor, middle, high);
     const lastEarly = entries.findLast(isEarlyEntry);
-    low = Math.max(low, keptIndex, (lastEarly?.index ?? 0) + 1);
+    earlyIndex = lastEarly?.index ?? earlyIndex;
+    low = Math.max(low, keptIndex, earlyIndex + 1);
     if (lastEarly === undefined && keptIndex === 0) high = middle;
     else if (lastEarly !== entries.at(-1)) high = low;
   }
-  return { index: low, isEarly };
+  return { index: low, isEarly, earlyIndex };
 }
 
 /**

@@ -52,6 +52,7 @@ import {
   noteCheckpoint,
   wantCheckpoint,
 } from '../snapshots/checkpoints.ts';
+import { noteEntriesSkipped } from '../snapshots/dropped-entries.ts';
 import { noteEarlierMembers } from '../snapshots/earlier-members.ts';
 import { entryCounter, noteLogReplaced } from '../snapshots/log-limits.ts';
 import { emptyMachine } from '../snapshots/range-machine.ts';
@@ -347,6 +348,7 @@ export async function restoreApplied(
   // A running query notices the restore by this new object.
   noteRange(keyRange, { ...(descriptorOf(data)?.range ?? firstRangeState) }, index);
   noteLogReplaced(partition, index);
+  noteEntriesSkipped(replicas, partition, snapshot);
   await restoreState(replicas, partition, snapshot);
   enterStage(applyState, stage);
   endSnapshotHold(replicas, partition, storedName(data));

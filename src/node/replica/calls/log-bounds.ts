@@ -10,7 +10,7 @@ import type { ReadResult, WaitLimits } from '../../shared/index.ts';
 import { limitsIn, waited } from '../../shared/index.ts';
 import { callLeader, ledPartition } from '../leadership/leader-calls.ts';
 import { submitRead } from '../reads/reads.ts';
-import { timestampBefore } from '../snapshots/log-limits.ts';
+import { timestampBefore } from '../snapshots/dropped-entries.ts';
 import { firstKeptIndex } from '../snapshots/named-logs.ts';
 import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
@@ -22,7 +22,7 @@ export interface LogBounds {
   readonly firstIndex: LogIndex;
   /** Not below any entry that was committed before the call. */
   readonly lastIndex: LogIndex;
-  /** Of the newest entry before `firstIndex`; 0 if it is not known. */
+  /** Not below the timestamp of any entry before `firstIndex`. */
   readonly passedTimestamp: Timestamp;
 }
 
@@ -44,7 +44,7 @@ async function boundsHere(
 ): Promise<LogBounds> {
   await waited<ReadResult>(limits, (wait) => submitRead(replicas, partition, wait));
   const lastIndex = partition.applyState.lastApplied;
-  const firstIndex = await firstKeptIndex(replicas, partition);
+  const firstIndex = await firstKeptIndex(replicas, partition, limits.signal);
   return { firstIndex, lastIndex, passedTimestamp: timestampBefore(partition, firstIndex) };
 }
 

@@ -17,6 +17,7 @@ import type { Replicas } from '../state/context.ts';
 import type { Partition } from '../state/partition.ts';
 import { automaticCheckpointProposal } from '../state/proposals.ts';
 import { storeMetaLazily } from '../storage/queue.ts';
+import { noteNewestApplied } from './dropped-entries.ts';
 import { weighApplied } from './marks.ts';
 import { hasReached, isKeptForListener } from './restore-listener.ts';
 import { checkpointBytesOf } from './stored.ts';
@@ -40,6 +41,7 @@ export function countApplied(
   checkpoints.entries += entries.length;
   checkpoints.bytes += bytes;
   weighApplied(replicas, partition, { index: entries.at(-1)?.index ?? 0, bytes });
+  noteNewestApplied(partition, entries);
   if (isDue(replicas, partition)) wantCheckpoint(replicas, partition);
 }
 

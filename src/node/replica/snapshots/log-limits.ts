@@ -3,7 +3,6 @@
 
 import { must } from '../../../base/assert.ts';
 import type { RetentionLimits } from '../../../cluster/named-logs.ts';
-import type { Timestamp } from '../../../ports/clock.ts';
 import type { Entry, LogIndex } from '../../../raft/types.ts';
 import {
   effectsOf,
@@ -85,12 +84,6 @@ export function droppableIndex(
   const passed = passedIndex(marks, limitsOfLog(replicas, partition), trustedTimeMs(replicas));
   const { index } = markAt(marks, Math.min(passed, originalIndex(gaps, indexMax)));
   return Math.min(indexMax, must(storedIndex(gaps, index), 'a mark is in no gap'));
-}
-
-/** The highest timestamp up to the last mark before a stored index; 0 unless the log is named. */
-export function timestampBefore({ namedLog, gaps }: Partition, index: LogIndex): Timestamp {
-  if (namedLog === undefined) return 0;
-  return markAt(namedLog.marks, originalIndex(gaps, index - 1)).timestamp;
 }
 
 /** About the size of the entries between two stored indexes. */

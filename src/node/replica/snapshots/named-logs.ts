@@ -9,7 +9,7 @@
 
 import { isKommanderError } from '../../../base/errors.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { limitsIn, nowMs } from '../../shared/index.ts';
+import { limitsIn, nowMs, type WaitLimits } from '../../shared/index.ts';
 import { hearsLeader } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
 import type { NamedLogState } from '../state/named-logs.ts';
@@ -102,7 +102,7 @@ async function dropDue(
 ): Promise<void> {
   const work = replicas.namedLogs;
   work.isConfirming = true;
-  if (await tryConfirmLimits(replicas, 2 * replicas.settings.electionMs)) {
+  if (await tryConfirmLimits(replicas, limitsIn(replicas, 2 * replicas.settings.electionMs))) {
     for (const [partition, dueIndex] of dueIndexes) {
       const savedIndex = tellsSavedIndex(replicas, partition)
         ? await savedStoredIndex(replicas, partition)
@@ -116,9 +116,9 @@ async function dropDue(
 }
 
 /** Full disks may leave partition 0 without a leader, and only dropped entries can free them. */
-async function tryConfirmLimits(replicas: Replicas, timeoutMs: number): Promise<boolean> {
+async function tryConfirmLimits(replicas: Replicas, limits: WaitLimits): Promise<boolean> {
   try {
-    await replicas.owner.refreshMap(limitsIn(replicas, timeoutMs));
+    await replicas.owner.refreshMap(limits);
     return true;
   } catch (error) {
     const level = isKommanderError(error) ? 'debug' : 'error';
@@ -168,12 +168,16 @@ function canStoreBase(replicas: Replicas, partition: Partition): boolean {
  * The first entry that this replica means to keep, as a stored index. Due entries count as kept
  * unless the limits are confirmed, because a feed would otherwise skip what a raised limit saves.
  */
-export async function firstKeptIndex(replicas: Replicas, partition: Partition): Promise<LogIndex> {
+export async function firstKeptIndex(
+  replicas: Replicas,
+  partition: Partition,
+  signal: AbortSignal | undefined,
+): Promise<LogIndex> {
   const dueIndex = Math.min(partition.namedLog?.dueIndex ?? 0, unheldIndex(partition));
   // The wait must be well within the two election timeouts that a feed gives to one attempt.
+  const limits = { ...limitsIn(replicas, replicas.settings.electionMs / 2), signal };
   const isConfirmed =
-    dueIndex > partition.raft.log.compactedIndex &&
-    (await tryConfirmLimits(replicas, replicas.settings.electionMs / 2));
+    dueIndex > partition.raft.log.compactedIndex && (await tryConfirmLimits(replicas, limits));
   const passedIndex = isConfirmed ? droppableIndex(replicas, partition, dueIndex) : 0;
   return Math.max(partition.raft.log.compactedIndex, passedIndex) + 1;
 }

@@ -28,6 +28,7 @@ import { enqueueBase, isDiskFull, isQueueFull } from '../storage/queue.ts';
 import { guard } from '../turns.ts';
 import { lowestCatchUp, markCheckpoint, reviewCatchUps } from './catch-up.ts';
 import { keepCheaperLog, shedCheaperLogs } from './cheaper-log.ts';
+import { noteEntriesDropped } from './dropped-entries.ts';
 import { droppableIndex, noteCompacted } from './log-limits.ts';
 import { trailingBytesIndex } from './marks.ts';
 import { forgetReceiver, reviewReceivers } from './receivers.ts';
@@ -162,6 +163,7 @@ function compactAsAllowed(replicas: Replicas, partition: Partition): void {
   // removed.
   compactLog(raft, throughIndex);
   noteCompacted(partition);
+  noteEntriesDropped(partition);
   partition.pages.clear();
   // A peer that installed this snapshot would miss the entries compacted after it.
   if ((partition.snapshots.latest?.index ?? 0) < throughIndex) forgetLatestSnapshot(partition);

@@ -1,6 +1,7 @@
 // The state that a partition keeps for snapshots, checkpoints and log retention.
 
 import { LazySet } from '../../../base/lazy-collections.ts';
+import type { Timestamp } from '../../../ports/clock.ts';
 import type { SnapshotWriter } from '../../../ports/snapshot-store.ts';
 import type { NodeId, SnapshotIdentity } from '../../../ports/transport.ts';
 import type { InstallSnapshot, LogIndex, ReplicaId, Snapshot, Term } from '../../../raft/types.ts';
@@ -265,6 +266,10 @@ export interface Retention {
   readonly holds: LazySet<Hold>;
   /** Size of the entries applied since the start, as `entryBytes` computes it. */
   appliedBytes: number;
+  /** Of the newest entry that was applied since the start (`dropped-entries.ts`). */
+  appliedTimestamp: Timestamp;
+  /** Not below that of any dropped entry, except those that a named log has marks for. */
+  droppedTimestamp: Timestamp;
   /** Ascending (`marks.ts`). The bytes of entries from before the start count as negative. */
   readonly byteMarks: Mark[];
   /** Ascending: the checkpoints since the start, from the last one that is compacted. */
@@ -307,10 +312,16 @@ export interface Retention {
 
 const noChanges: readonly EarlierMembers[] = [];
 
-export function newRetention(compactedIndex: LogIndex, baseIndex: LogIndex): Retention {
+export function newRetention(
+  compactedIndex: LogIndex,
+  baseIndex: LogIndex,
+  baseClock: Timestamp,
+): Retention {
   return {
     holds: new LazySet(),
     appliedBytes: 0,
+    appliedTimestamp: 0,
+    droppedTimestamp: baseClock,
     byteMarks: [{ index: compactedIndex, bytes: 0 }],
     checkpointMarks: [],
     catchUps: undefined,

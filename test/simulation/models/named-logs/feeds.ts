@@ -17,7 +17,7 @@ interface Start {
   readonly from: 'first' | 'end' | Date;
   /** Whether the feed must not deliver this entry. */
   isEarly(entry: FeedEntry): boolean;
-  /** Whether the feed must not begin after this entry, unless it has passed a limit. */
+  /** Whether the feed must not begin after this entry, while the log keeps it. */
   isOwed(entry: FeedEntry): boolean;
 }
 
@@ -148,7 +148,9 @@ function textOf({ index, term, timestamp, type, data }: FeedEntry): string {
 function checkedStart({ run, partitionId, start }: Feed, entry: FeedEntry): number {
   const { entries, passedCount } = recordOf(run, partitionId);
   const at = entries.findIndex(({ index }) => index === entry.index);
-  const skipped = entries.slice(passedCount, Math.max(0, at)).find((each) => start.isOwed(each));
+  // A feed from the end fails instead of skipping what has passed a limit.
+  const firstOwedAt = start.from === 'end' ? 0 : passedCount;
+  const skipped = entries.slice(firstOwedAt, Math.max(0, at)).find((each) => start.isOwed(each));
   run.check(
     skipped === undefined && !start.isEarly(entry),
     'A feed of a named log begins where it was asked to',
