@@ -64,6 +64,25 @@ test('a replica that gets a snapshot before the answer skips nothing', async () 
   assert.equal(await cluster.drive(first), 'ENTRIES_COMPACTED');
 });
 
+for (const isLate of [false, true])
+  test(`a snapshot is no error if its entries have aged out ${isLate ? 'since' : 'before'} the call`, async () => {
+    await using log = await namedLog({ ms: 1_000 });
+    const { cluster } = log;
+    await cluster.crash('c');
+    // Without sessions, the snapshot has no time. With them, it has that of the leader's base.
+    await publish(log, 10, { retry: isLate });
+    await cluster.run(isLate ? electionMs : 1_000 + 2 * reviewsMs);
+    cluster.isolate(['c']);
+    await cluster.open('c');
+    const first = firstOn(log, 'c');
+    await cluster.run(isLate ? 1_000 + 2 * reviewsMs : 5);
+    cluster.network.heal();
+    await cluster.converge(log.id);
+    await cluster.run(reviewsMs);
+    await publish(log, 10);
+    assert.equal(await cluster.drive(first), 10);
+  });
+
 test('a late answer is no error while the log has all that followed the call', async () => {
   await using log = await shortLog();
   const { cluster } = log;

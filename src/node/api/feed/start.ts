@@ -13,6 +13,7 @@ import {
   currentBounds,
   isFarAhead,
   type LogBounds,
+  leadersBounds,
   otherHistory,
   partitionOf,
   storedFrom,
@@ -78,10 +79,13 @@ export async function findEnd(
   const lastIndex = originalIndex(gapsOf(api.cluster.genesis.gaps, partitionId), bounds.lastIndex);
   const end = { lastIndex, timestamp: timestampOfCall(api, call) };
   const { index, earlyIndex } = await search(api, cursor, bounds, isUpTo(end));
+  // A replica that has just got a snapshot knows less of the dropped entries than its leader.
+  const isInDoubt = bounds.passedTimestamp > end.timestamp && index > earlyIndex + 1;
+  const kept = isInDoubt ? await awaitBounds(api, cursor, leadersBounds) : bounds;
   // The search passes over entries that are gone. Unless those are known to be from before the
   // call, the feed begins before them, and so fails.
-  const isKeptSinceCall = bounds.passedTimestamp <= end.timestamp;
-  const safeIndex = isKeptSinceCall ? bounds.firstIndex : lowestIndex(api, partitionId);
+  const isKeptSinceCall = kept.passedTimestamp <= end.timestamp;
+  const safeIndex = isKeptSinceCall ? kept.firstIndex : lowestIndex(api, partitionId);
   return { ...end, index: Math.min(index, Math.max(safeIndex, earlyIndex + 1)) };
 }
 
@@ -160,15 +164,24 @@ function lowestIndex({ cluster }: Api, partitionId: PartitionId): LogIndex {
   return (storedIndex(gapsOf(cluster.genesis.gaps, partitionId), 0) ?? 0) + 1;
 }
 
-function awaitBounds(api: Api, { partitionId, options }: Cursor): Promise<LogBounds> {
-  return boundsWithin(api, partitionId, limitsOf(api, options, searchMsMax));
+function awaitBounds(
+  api: Api,
+  { partitionId, options }: Cursor,
+  ask = currentBounds,
+): Promise<LogBounds> {
+  return boundsWithin(api, partitionId, limitsOf(api, options, searchMsMax), ask);
 }
 
-function boundsWithin(api: Api, partitionId: PartitionId, limits: WaitLimits): Promise<LogBounds> {
+function boundsWithin(
+  api: Api,
+  partitionId: PartitionId,
+  limits: WaitLimits,
+  ask = currentBounds,
+): Promise<LogBounds> {
   return retry(api.peers, limits, whenUnanswered, () => {
     checkPartition(api, partitionId);
     const partition = partitionOf(api.replicas, partitionId);
-    return currentBounds(api.replicas, partition, attemptLimits(api, limits));
+    return ask(api.replicas, partition, attemptLimits(api, limits));
   });
 }
 

@@ -4,7 +4,7 @@
 import { extensible, whole } from '../../../base/codec.ts';
 import type { Timestamp } from '../../../ports/clock.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import type { LogIndex } from '../../../raft/types.ts';
+import { type LogIndex, Role } from '../../../raft/types.ts';
 import { type Topic, throwWithoutEffect } from '../../peers/index.ts';
 import type { ReadResult, WaitLimits } from '../../shared/index.ts';
 import { limitsIn, waited } from '../../shared/index.ts';
@@ -32,7 +32,18 @@ export function currentBounds(
   partition: Partition,
   limits: WaitLimits,
 ): Promise<LogBounds> {
-  if (isReadHere(replicas, partition)) return boundsHere(replicas, partition, limits);
+  const answer = isReadHere(replicas, partition) ? boundsHere : leadersBounds;
+  return answer(replicas, partition, limits);
+}
+
+/** As `currentBounds`, but a follower does not answer itself. */
+export function leadersBounds(
+  replicas: Replicas,
+  partition: Partition,
+  limits: WaitLimits,
+): Promise<LogBounds> {
+  if (partition.raft.role === Role.leader && isReadHere(replicas, partition))
+    return boundsHere(replicas, partition, limits);
   const call = { topic: boundsTopic, request: partition.id, limits };
   return callLeader(replicas, partition, call).catch(throwWithoutEffect);
 }
