@@ -3,6 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { processClock } from '../../../src/testing/simulation/platform/process-clock.ts';
 import { counterCluster } from '../../support/counter-cluster.ts';
 import { codeOf, electionMs, nodeCluster } from '../../support/node-cluster.ts';
 import {
@@ -82,6 +83,25 @@ for (const isLate of [false, true])
     await publish(log, 10);
     assert.equal(await cluster.drive(first), 10);
   });
+
+test('a correction of the time is no error if the entries were dropped before the call', async () => {
+  await using log = await namedLog({ ms: 1_000 });
+  const { cluster } = log;
+  await publish(log, 10);
+  await cluster.run(1_000 + 2 * reviewsMs);
+  for (const nodeId of cluster.nodeIds) await cluster.crash(nodeId);
+  const starts = cluster.nodeIds.map(async (nodeId) => {
+    const behind = { time: cluster.time, onActivity: () => {}, wallOffsetMs: -20_000, rate: 1 };
+    const clock = processClock(behind);
+    await cluster.begin(nodeId, { clock });
+    cluster.seat(nodeId).clock = clock;
+  });
+  await cluster.drive(Promise.all(starts));
+  const firsts = cluster.nodeIds.map((nodeId) => firstOn(log, nodeId));
+  await cluster.run(10 * electionMs);
+  await publish(log, 10);
+  assert.deepEqual(await cluster.drive(Promise.all(firsts)), [10, 10, 10]);
+});
 
 test('a late answer is no error while the log has all that followed the call', async () => {
   await using log = await shortLog();

@@ -73,20 +73,23 @@ export async function findEnd(
   options: WaitOptions,
 ): Promise<FeedEnd> {
   const call = callTimeOf(api);
+  // These entries are from before the call, even if a correction of the time makes them seem later.
+  const committedIndex = api.replicas.partitions.get(partitionId)?.raft.log.commitIndex ?? 0;
   const cursor = newCursor(api, partitionId, options);
   // The answer may include writes that the caller has begun since the call.
   const bounds = await awaitBounds(api, cursor);
   const lastIndex = originalIndex(gapsOf(api.cluster.genesis.gaps, partitionId), bounds.lastIndex);
   const end = { lastIndex, timestamp: timestampOfCall(api, call) };
   const { index, earlyIndex } = await search(api, cursor, bounds, isUpTo(end));
+  const knownIndex = Math.max(earlyIndex, committedIndex);
   // A replica that has just got a snapshot knows less of the dropped entries than its leader.
-  const isInDoubt = bounds.passedTimestamp > end.timestamp && index > earlyIndex + 1;
+  const isInDoubt = bounds.passedTimestamp > end.timestamp && index > knownIndex + 1;
   const kept = isInDoubt ? await awaitBounds(api, cursor, leadersBounds) : bounds;
   // The search passes over entries that are gone. Unless those are known to be from before the
   // call, the feed begins before them, and so fails.
   const isKeptSinceCall = kept.passedTimestamp <= end.timestamp;
   const safeIndex = isKeptSinceCall ? kept.firstIndex : lowestIndex(api, partitionId);
-  return { ...end, index: Math.min(index, Math.max(safeIndex, earlyIndex + 1)) };
+  return { ...end, index: Math.min(index, Math.max(safeIndex, knownIndex + 1)) };
 }
 
 export function startAtEnd(end: FeedEnd): FeedStart {
