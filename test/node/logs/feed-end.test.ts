@@ -174,3 +174,24 @@ test('the new partition of a split can be followed as soon as a node knows of it
   const { index } = await cluster.drive(cluster.node('a').replicate(2, [entry]));
   assert.deepEqual(await cluster.drive(Promise.all(firsts.values())), [index, index, index]);
 });
+
+test('a node that gets its first replica before the answer skips nothing', async () => {
+  await using cluster = await counterCluster({
+    settings: { trailingEntries: 0, electionTicks: 50 },
+  });
+  const node = cluster.node('a');
+  await cluster.drive(node.setMembers({ b: 'none', c: 'none' }, { partitions: [1] }));
+  await cluster.drive(node.splitPartition(1));
+  await cluster.run(electionMs);
+  cluster.isolate(['c']);
+  const first = cluster.node('c').entries(2, { from: 'end' }).next();
+  const outcome = first.then(({ value }) => value?.index, codeOf);
+  await cluster.run(5);
+  cluster.network.heal();
+  const entry = { type: 'count', data: 'new' };
+  await cluster.drive(node.replicate(2, [entry]));
+  await cluster.drive(node.checkpoint(2));
+  await cluster.drive(node.setMembers({ c: 'voter' }, { partitions: [2] }));
+  await cluster.drive(node.replicate(2, [entry]));
+  assert.equal(await cluster.drive(outcome), 'ENTRIES_COMPACTED');
+});

@@ -83,8 +83,8 @@ export async function findEnd(
   const { index, earlyIndex } = await search(api, cursor, bounds, isUpTo(end));
   const knownIndex = Math.max(earlyIndex, committedIndex);
   // A replica that has just got a snapshot knows less of the dropped entries than its leader.
-  const isInDoubt = bounds.passedTimestamp > end.timestamp && index > knownIndex + 1;
-  const kept = isInDoubt ? await awaitBounds(api, cursor, leadersBounds) : bounds;
+  const isUnsure = bounds.passedTimestamp > end.timestamp && index > knownIndex + 1;
+  const kept = isUnsure ? await awaitBounds(api, cursor, leadersBounds) : bounds;
   // The search passes over entries that are gone. Unless those are known to be from before the
   // call, the feed begins before them, and so fails.
   const isKeptSinceCall = kept.passedTimestamp <= end.timestamp;

@@ -30,16 +30,19 @@ export function noteEntriesDropped({ retention, namedLog }: Partition): void {
     retention.droppedTimestamp = Math.max(retention.droppedTimestamp, retention.appliedTimestamp);
 }
 
+/** Called for a split's target, which has had no entries before its first snapshot. */
+export function noteSplitIndex({ retention }: Partition, index: LogIndex): void {
+  retention.splitIndex = index;
+}
+
 /** Called when a snapshot has replaced the log. */
 export function noteEntriesSkipped(
   { time }: Replicas,
-  { retention, applyState }: Partition,
-  { data }: Snapshot,
+  { retention }: Partition,
+  { index, data }: Snapshot,
 ): void {
-  const descriptor = descriptorOf(data);
-  // A split's target begins with a snapshot, and has had no entries before it.
-  if (applyState.lastApplied === 0 && descriptor?.range !== undefined) return;
-  retention.droppedTimestamp = descriptor?.clock ?? time.hybridClock.now();
+  if (index !== retention.splitIndex)
+    retention.droppedTimestamp = descriptorOf(data)?.clock ?? time.hybridClock.now();
 }
 
 /** Not below the timestamp of any entry before `firstIndex`, which is the first that is kept. */

@@ -270,6 +270,8 @@ export interface Retention {
   appliedTimestamp: Timestamp;
   /** Not below that of any dropped entry, except those that a named log has marks for. */
   droppedTimestamp: Timestamp;
+  /** The entry with which a split on this node has begun the log since the start, or 0. */
+  splitIndex: LogIndex;
   /** Ascending (`marks.ts`). The bytes of entries from before the start count as negative. */
   readonly byteMarks: Mark[];
   /** Ascending: the checkpoints since the start, from the last one that is compacted. */
@@ -322,6 +324,7 @@ export function newRetention(
     appliedBytes: 0,
     appliedTimestamp: 0,
     droppedTimestamp: baseClock,
+    splitIndex: 0,
     byteMarks: [{ index: compactedIndex, bytes: 0 }],
     checkpointMarks: [],
     catchUps: undefined,
