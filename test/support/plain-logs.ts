@@ -84,6 +84,11 @@ export function statusOn({ cluster, id }: PlainLog, nodeId: string): PartitionSt
   return must(status, 'the partition is there');
 }
 
+export function removeReplicas({ cluster, id }: PlainLog, ...nodeIds: string[]): Promise<unknown> {
+  const members = Object.fromEntries(nodeIds.map((nodeId) => [nodeId, 'none' as const]));
+  return cluster.drive(cluster.node('a').setMembers(members, { partitions: [id] }));
+}
+
 /** Lets `fresh` join, and removes `old`. */
 export async function replaceNode(
   cluster: NodeCluster,

@@ -11,6 +11,7 @@ import {
   numberOf,
   type PlainLog,
   publish,
+  removeReplicas,
   reviewsMs,
   statusOn,
 } from '../../support/plain-logs.ts';
@@ -27,11 +28,6 @@ async function shortLog(trailingEntries = 0): Promise<PlainLog & AsyncDisposable
   await cluster.openAll();
   await cluster.makeLeader('a');
   return { cluster, id: 1, count: 0, [Symbol.asyncDispose]: () => cluster[Symbol.asyncDispose]() };
-}
-
-function removeReplicas({ cluster, id }: PlainLog, ...nodeIds: string[]): Promise<unknown> {
-  const members = Object.fromEntries(nodeIds.map((nodeId) => [nodeId, 'none' as const]));
-  return cluster.drive(cluster.node('a').setMembers(members, { partitions: [id] }));
 }
 
 for (const isRestarted of [false, true])
@@ -51,6 +47,20 @@ for (const isRestarted of [false, true])
     await publish(log, 10, { nodeId: 'c' });
     assert.equal(await cluster.drive(first), 'ENTRIES_COMPACTED');
   });
+
+test('a feed that learns the end too late fails, and skips no write of its node', async () => {
+  await using log = await namedLog({ bytes: 1_000 });
+  const { cluster } = log;
+  await publish(log, 10);
+  await cluster.run(reviewsMs);
+  // The first request for the end is lost.
+  cluster.isolate(['c']);
+  const first = firstOn(log, 'c');
+  await cluster.run(0);
+  cluster.network.heal();
+  await publish(log, 100, { nodeId: 'c' });
+  assert.match(String(await cluster.drive(first)), /^(10|ENTRIES_COMPACTED)$/);
+});
 
 test('a replica that gets a snapshot before the answer skips nothing', async () => {
   await using log = await namedLog({ bytes: 1_000 });

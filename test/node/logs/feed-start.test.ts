@@ -15,6 +15,7 @@ import {
   numbersFrom,
   type PlainLog,
   publish,
+  removeReplicas,
   reviewsMs,
   span,
 } from '../../support/plain-logs.ts';
@@ -24,15 +25,9 @@ async function nextNumber({ cluster }: PlainLog, feed: AsyncIterator<FeedEntry, 
   return numberOf(must((await cluster.drive(feed.next())).value ?? undefined, 'a feed has no end'));
 }
 
-/** "b" follows, and "c" has no replica. */
-async function withoutReplicaOnC(log: PlainLog): Promise<void> {
-  const options = { partitions: [log.id] };
-  await log.cluster.drive(log.cluster.node('a').setMembers({ c: 'none' }, options));
-}
-
 test('a time finds the first entry that is not older, on any node (slow)', async () => {
   await using log = await namedLog({ bytes: 15_000 });
-  await withoutReplicaOnC(log);
+  await removeReplicas(log, 'c');
   const times: Date[] = [];
   for (let round = 0; round < 10; round++) {
     await log.cluster.run(30);
@@ -77,7 +72,7 @@ test('a time in the future waits for its entries', async () => {
 
 test('the end is where the log ended at the call, even if the feed is read later', async () => {
   await using log = await namedLog();
-  await withoutReplicaOnC(log);
+  await removeReplicas(log, 'c');
   for (const nodeId of 'abc') {
     await publish(log, 15, { nodeId });
     const feed = log.cluster.node(nodeId).entries(log.id, { from: 'end' });
@@ -109,21 +104,6 @@ test('a feed from the end that is read too late fails, and skips nothing', async
   await publish(log, 100);
   await log.cluster.run(reviewsMs);
   assert.equal((await log.cluster.driveFailure(feed.next())).code, 'ENTRIES_COMPACTED');
-});
-
-test('a feed that learns the end too late fails, and skips no write of its node', async () => {
-  await using log = await namedLog({ bytes: 1_000 });
-  const { cluster, id } = log;
-  await publish(log, 10);
-  await cluster.run(reviewsMs);
-  // The first request for the end is lost.
-  cluster.isolate(['c']);
-  const first = cluster.node('c').entries(id, { from: 'end' }).next();
-  const outcome = first.then(({ value }) => value && numberOf(value), codeOf);
-  await cluster.run(0);
-  cluster.network.heal();
-  await publish(log, 100, { nodeId: 'c' });
-  assert.match(String(await cluster.drive(outcome)), /^(10|ENTRIES_COMPACTED)$/);
 });
 
 test('the end of a replica that is behind is that of the leader', async () => {

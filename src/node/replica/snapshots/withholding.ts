@@ -4,16 +4,15 @@
 
 import type { NodeId } from '../../../ports/transport.ts';
 import type { Replicas } from '../state/context.ts';
-import type { Partition } from '../state/partition.ts';
+import { isInDoubt, type Partition } from '../state/partition.ts';
 
 /** Election timeouts for which a leader in doubt withholds its snapshot. */
 export const doubtElections = 10;
 
 /** Whether the transfer to the peer must wait, even if it has begun before the doubt. */
 export function isWithheld({ settings }: Replicas, partition: Partition, peer: NodeId): boolean {
-  const doubt = partition.outcomes?.suspectedDivergence;
-  if (doubt?.isFenced !== true) return false;
-  return (doubt.withheldTicks.get(peer) ?? 0) < doubtElections * settings.electionTicks;
+  const ticks = partition.outcomes?.suspectedDivergence?.withheldTicks.get(peer) ?? 0;
+  return isInDoubt(partition) && ticks < doubtElections * settings.electionTicks;
 }
 
 /** Whether the transfer to the peer must wait in this tick, which is then counted. */
