@@ -56,13 +56,21 @@ for (const profile of ['quick', 'snapshots', 'fleet'] as const) {
   }
 }
 
+async function digestAfterAnother(seed: number, profile: ProfileName): Promise<string> {
+  await recorded(seed - 1, profile);
+  return (await recorded(seed, profile)).digest;
+}
+
+/** On a slow host, each of the three runs of `dozens` takes two minutes of CPU time. */
+const limits = { timeout: 450_000 };
+
 for (const profile of Object.keys(profiles) as ProfileName[])
-  test(`a seed gives the same events alone and after others (${profile})`, async () => {
-    await recorded(2, profile);
-    assert.equal(
-      (await recorded(3, profile)).digest,
-      await digestAlone(process.execPath, 3, profile),
-    );
+  test(`a seed gives the same events alone and after others (${profile})`, limits, async () => {
+    const [alone, afterAnother] = await Promise.all([
+      digestAlone(process.execPath, 3, profile),
+      digestAfterAnother(3, profile),
+    ]);
+    assert.equal(afterAnother, alone);
   });
 
 test('generated workflows repeat too, although their replay waits for ticks of Node.js', async () => {
