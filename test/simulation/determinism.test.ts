@@ -62,7 +62,7 @@ async function digestAfterAnother(seed: number, profile: ProfileName): Promise<s
 }
 
 /** On a slow host, each of the three runs of `dozens` takes two minutes of CPU time. */
-const limits = { timeout: 450_000 };
+const limits = sized({ timeout: 450_000 }, {});
 
 for (const profile of Object.keys(profiles) as ProfileName[])
   test(`a seed gives the same events alone and after others (${profile})`, limits, async () => {
