@@ -11,7 +11,7 @@ resources:
 images:
   - name: kommander
     newName: registry.example.com/kommander # where you have pushed the image
-    newTag: 0.13.0
+    newTag: 0.14.0
 configMapGenerator:
   - name: kommander-profiles # for `kubectl exec … kommander status`
     files: [profiles.json]

@@ -102,7 +102,7 @@ const numbers: readonly {
   },
   { name: 'proposalTimeoutMs', min: 1, max: 2_147_483_647, byDefault: 5_000 },
   { name: 'sessionMs', min: 100, max: 2_147_483_647, byDefault: 300_000 },
-  { name: 'holdGeneration', min: 14, max: 15, byDefault: 15 },
+  { name: 'holdGeneration', min: 15, max: 16, byDefault: 16 },
   { name: 'sessionsMax', min: 1, max: 1_000_000, byDefault: 1_000_000 },
   { name: 'trailingEntries', min: 0, max: 1_000_000_000, byDefault: 4_096 },
   { name: 'trailingBytes', min: 0, max: 1_048_576 * mib, byDefault: 64 * mib },

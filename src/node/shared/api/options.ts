@@ -231,7 +231,7 @@ export interface NodeOptions {
   /**
    * Refuses the features that would prevent a
    * [downgrade](docs/operate/upgrade.md#keep-a-downgrade-possible) to this generation of releases.
-   * Range: 14 to 15. Default: 15.
+   * Range: 15 to 16. Default: 16.
    */
   readonly holdGeneration?: number;
   /**
