@@ -57,7 +57,6 @@ const serviceCauses: ReadonlySet<FindingCause> = new Set([
   'slow-query',
   'build-refused',
   'version-held-back',
-  'edit-not-frozen',
   'state-lacks-fields',
   'apply-bug',
   'query-bug',

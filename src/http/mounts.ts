@@ -153,8 +153,7 @@ function withRouteAdvice(router: Router<MountedRoute>, advice: string): Router<M
       return router(method, path);
     } catch (error) {
       if (!isKommanderError(error, 'ROUTE_NOT_FOUND') || !path.startsWith('/v1/')) throw error;
-      // With a `reason`, a client tries the other nodes. Without one, a client of 0.12.0 would
-      // also conclude that this node's release predates the route.
+      // With a `reason`, a client tries the other nodes, which may have the route.
       const details = { ...error.details, reason: 'not-among-machines' };
       throw new KommanderError(`${error.message}. ${advice}`, { code: error.code, details });
     }

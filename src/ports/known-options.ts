@@ -1,6 +1,6 @@
-// Warns of unknown options of some adapters. An error would break programs that run on 0.12.0.
-// The warning uses `process.emitWarning`, because an adapter is made
-// before its node, and that node may have no logger.
+// Warns of unknown options of some adapters. It is no error, because a program with such an option
+// works, and could otherwise not start after an upgrade or a downgrade. The warning uses
+// `process.emitWarning`, because an adapter is made before its node, which may have no logger.
 
 import { misspeltName } from '../base/misspelling.ts';
 import { ownOptions } from '../base/own-options.ts';

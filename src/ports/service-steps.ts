@@ -60,8 +60,6 @@ export interface Agenda {
   readonly hasName?: boolean;
   /** Whether the code comes with the release, although the machine is not `isBuiltIn`. */
   readonly _comesWithRelease?: boolean;
-  /** The newest version that the last release has of it. The next needs `workflowRoom`. */
-  readonly _formerVersion?: number;
   /**
    * When the first timer is due, in milliseconds since 1970; 0 if the log's time has reached it.
    */
@@ -152,20 +150,19 @@ export type LeaderStep =
   /** From now on, the journal is trimmed by sweeps, and one that is under way goes on. */
   | { readonly kind: 'sweep'; readonly keyRouting: (typeof keyRoutings)[number] }
   /**
-   * From now on, a consumer loses no event unless it has `whenFull: 'drop'`. A replica of
-   * 0.12.0 stops at this step.
+   * From now on, a consumer loses no event unless it has `whenFull: 'drop'`.
    */
   | { readonly kind: 'guard' }
   | ConfineStep
   /**
    * From now on, a command that fails changes nothing, and one with a key fails at other keys.
    * Random numbers depend on the secret, and all failed timers are kept. A partition without a
-   * version begins as by `journal`. 0.12.0 stops at this step.
+   * version begins as by `journal`.
    */
   | ({ readonly kind: 'transact' } & Beginning)
   /** Drops half of the data of this rank in `sheddableBytes`, within `sheddingMs`. */
   | { readonly kind: 'shed'; readonly rank: number }
-  /** Tells a partition of the workflows its room. 0.12.0 stops at this step. */
+  /** Tells a partition of the workflows its room. */
   | ({ readonly kind: 'room' } & Room)
   /** A `fire` becomes this when some of its timers are skipped. See also `statementLimitStep`. */
   | { readonly kind: 'fireExcept'; readonly timers: readonly number[] };
@@ -207,7 +204,7 @@ export interface InitialCopy {
 /**
  * Tells a state in memory its keys. A partition without a version begins as by `transact`, but
  * only with the entries of these keys. One that is in `version` drops those of `copies` that still
- * have their digest. 0.12.0 stops at this step.
+ * have their digest.
  */
 export interface ConfineStep extends Beginning {
   readonly kind: 'confine';

@@ -180,7 +180,7 @@ export interface GenesisItem {
    * the sender holds back no feature.
    */
   readonly holdGeneration?: number | undefined;
-  /** The sender knows that the cluster has used sessions or tickets. */
+  /** No longer sent or read, so a transport may leave it out. */
   readonly hasLedger?: boolean | undefined;
   /** The sender knows that the cluster has used typed services. */
   readonly hasServices?: boolean | undefined;

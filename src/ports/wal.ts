@@ -217,7 +217,7 @@ export interface Wal {
   readonly _freedUnitBytes?: number;
   /**
    * For the stores of the library alone: the cluster has named logs, which keep their entries for
-   * long. From now on the store may write what release 0.12.0 cannot read. Idempotent, and allowed
+   * long. From now on the store may write the format that it has for them. Idempotent, and allowed
    * before `open`.
    */
   _allowLastingLogs?(): void;

@@ -82,8 +82,6 @@ interface Resizing extends ResizeContext {
   surveyedUsage: ReadonlyMap<PartitionId, Usage>;
   /** These partitions are not split before the next survey. */
   readonly postponedIds: Set<PartitionId>;
-  /** Whether the log has told that a merge waits for an upgrade, which may take days. */
-  hasReportedUpgrade?: true;
 }
 
 interface PlannedSplit {
@@ -144,10 +142,6 @@ async function checkPartitions(state: Resizing): Promise<void> {
       await node.mergePartitions(target.partitionId, source.partitionId, options);
       observer({ level: 'info', name: 'partitions-merged', fields });
     } catch (error) {
-      if (isKommanderError(error, 'UPGRADE_NEEDED')) {
-        if (state.hasReportedUpgrade) continue;
-        state.hasReportedUpgrade = true;
-      }
       reportFailure(state, { ...fields, error });
     }
   }

@@ -16,9 +16,6 @@ export interface Call {
    * shared by all callers.
    */
   readonly hidesCaller?: boolean | undefined;
-  /**
-   * A consumer of the same service makes this call for an event, so it passes a full journal.
-   * 0.12.0 treats such an entry as damaged: see the feature `guardedConsumers`.
-   */
+  /** A consumer of the same service makes this call for an event, so it passes a full journal. */
   readonly isOfHandler?: boolean | undefined;
 }

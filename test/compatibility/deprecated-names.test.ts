@@ -39,7 +39,7 @@ test('each deprecated field, method or overload names a successor that is declar
   const files = globSync('src/{services,node/shared/api}/**/*.ts', { cwd: root });
   const sources = files.map(read).join('');
   const successors = [...sources.matchAll(/@deprecated(?: Use `(\w+)`)?/g)].map(([, name]) => name);
-  assert.equal(successors.length, 6);
+  assert.equal(successors.length, 5);
   for (const name of successors)
     assert.match(sources, new RegExp(`^ {2}(?:readonly )?${name}[?:(]`, 'm'));
 });
@@ -49,9 +49,8 @@ test('an editor marks what is deprecated, and none of its successors (slow)', as
   const oldNames = [...new Set(deprecated.map(({ name }) => name))];
   const old = `
     import type { ${oldNames.join()} } from 'kommander';
-    import { defineMachine, type KommanderNode } from 'kommander';
-    defineMachine({ initial: () => ({}), apply: (_, amount: number) => amount });
-    await ({} as KommanderNode).changeMembership(1, []);`;
+    import { defineMachine } from 'kommander';
+    defineMachine({ initial: () => ({}), apply: (_, amount: number) => amount });`;
   const imports = Object.entries(entries).map(([entry, file]) => {
     const names = exportsOf(file).map((name) => `${name} as ${file}_${name}`);
     return `import type { ${names.join()} } from '${entry}';`;
@@ -59,7 +58,7 @@ test('an editor marks what is deprecated, and none of its successors (slow)', as
   const present = `${imports.join('\n')}
     import { defineMachine, type KommanderNode } from 'kommander';
     defineMachine({ initial: () => ({}), commands: { add: (_, amount: number) => amount } });
-    await ({} as KommanderNode).setMembers(['a']);`;
+    await ({} as KommanderNode).changeMembership(1, []);`;
   await inDirectory(async (directory) => {
     const compilerOptions = { module: 'nodenext', strict: true, noEmit: true, types: [] };
     const files = {
@@ -81,7 +80,7 @@ test('an editor marks what is deprecated, and none of its successors (slow)', as
           .filter((each) => each.reportsDeprecated);
         return [...new Set(marks.map(({ pos, end }) => files[name].slice(pos, end)))].sort();
       };
-      const names = [...oldNames, 'defineMachine', 'changeMembership'];
+      const names = [...oldNames, 'defineMachine'];
       assert.deepEqual(markedIn('old.ts'), names.sort());
       assert.deepEqual(markedIn('present.ts'), []);
     } finally {

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { command, query } from '../../src/index.ts';
 import { TestBuilds } from '../support/builds.ts';
+import { storeStepsAs } from '../support/earlier-steps.ts';
 import { Shop } from './shop.ts';
 
 type State = Record<string, Map<string, number>>;
@@ -42,7 +43,7 @@ test('a new Map of a later build has each of its entries once (slow)', async () 
   assert.equal(await shop.at().count?.(), 2 * tills.length - 1);
 });
 
-test('copies are dropped although only an earlier build has them in `initial` (slow)', async () => {
+test('copies are dropped although only an earlier build has them in `initial` (slow)', async (t) => {
   const builds = new TestBuilds();
   const first = builds.add(
     'first',
@@ -52,12 +53,17 @@ test('copies are dropped although only an earlier build has them in `initial` (s
     'second',
     keyedBy(() => ({ tills: new Map() })),
   );
-  const held = { holdGeneration: 14 };
-  await using shop = await Shop.open(builds.image(first), { partitions: 3, ...held });
+  // The partitions begin with all entries, and keep them.
+  const end = storeStepsAs(t, (step) => {
+    if (step.kind !== 'confine') return step;
+    return step.copies.length === 0 ? { kind: 'journal', version: step.version } : undefined;
+  });
+  await using shop = await Shop.open(builds.image(first), { partitions: 3 });
   await shop.at().close?.(tills[0]);
   const image = builds.image(second, { carried: [first] });
-  await shop.deploy(image, held);
+  await shop.deploy(image);
   assert.equal(await shop.at().count?.(), 3 * tills.length - 1);
-  await shop.deploy(image, { holdGeneration: 15 });
+  end();
+  await shop.deploy(image);
   assert.equal(await shop.at().count?.(), tills.length - 1);
 });

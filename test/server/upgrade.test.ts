@@ -5,8 +5,10 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import { type TestContext, test } from 'node:test';
+import { oldestGeneration } from '../../src/base/release.ts';
 import { type Outcome, runCommand } from '../support/command-line.ts';
 import { singleServer } from '../support/real-nodes.ts';
+import { testFeature } from '../support/test-feature.ts';
 
 function status(url: string, ...flags: string[]): Promise<Outcome> {
   return runCommand(['upgrade', 'status', '--url', url, ...flags]);
@@ -29,12 +31,21 @@ function refusal(code: string): object {
 }
 
 test('the status says how far back a server can go, and what holds a feature off (slow)', async (t) => {
+  testFeature(t);
   const [free, held] = await Promise.all([
     singleServer(t),
-    singleServer(t, { holdGeneration: 14 }),
+    singleServer(t, { holdGeneration: oldestGeneration }),
   ]);
-  assert.match((await status(free)).stdout, /to generation 14\n.*--hold-generation 14 prevents/);
-  assert.match((await status(held)).stdout, /^consumers.* held back by a \(--hold-generation\)$/m);
+  assert.match(
+    (await status(free)).stdout,
+    new RegExp(
+      `to generation ${oldestGeneration}\n.*--hold-generation ${oldestGeneration} prevents`,
+    ),
+  );
+  assert.match(
+    (await status(held)).stdout,
+    /^the feature of a test.* held back by a \(--hold-generation\)$/m,
+  );
 });
 
 test('a node without the route is named, and an unsafe restart is exit code 1 (slow)', async (t) => {

@@ -25,7 +25,7 @@ import { failureLimits, StoredFailures } from '../../src/sqlite/failed-timers.ts
 import { sqlite } from '../../src/sqlite/index.ts';
 import { timestampAt } from '../../src/time/timestamp.ts';
 import { opened } from '../support/backups.ts';
-import { droppingFailedTimers, storeStepsAs } from '../support/earlier-steps.ts';
+import { droppingFailedTimers, storeStepsAs, withEarlierRules } from '../support/earlier-steps.ts';
 import { nodeCluster } from '../support/node-cluster.ts';
 import { retryAllTimers } from '../support/timer-retries.ts';
 
@@ -100,7 +100,7 @@ for (const [kind, initial] of Object.entries(states)) {
   });
 
   test(`the failed timers in ${kind} have a bound only before the step transact`, async () => {
-    const settings = { stateMachine: first, holdGeneration: 14 };
+    const settings = { stateMachine: withEarlierRules(first) };
     await using cluster = await opened({ nodes: 1, settings });
     const listedAfter = async (ids: string) => {
       for (const id of ids) {
@@ -117,7 +117,7 @@ for (const [kind, initial] of Object.entries(states)) {
     assert.match(JSON.stringify(await cluster.drive(node.explain())), /no room to keep more/);
     await cluster.drive(node.removeFailedMessage(first, oldest?.id ?? ''));
     assert.equal(await idsAfter('gh'), 'cdag');
-    const upgraded = await cluster.restart('a', { holdGeneration: 15 });
+    const upgraded = await cluster.restart('a', { stateMachine: first });
     assert.equal(await idsAfter('ijk'), 'cdagijk');
     assert.doesNotMatch(JSON.stringify(await cluster.drive(upgraded.explain())), /no room/);
   });

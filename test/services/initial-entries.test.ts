@@ -1,5 +1,5 @@
 // A partition has only those entries of `initial` that are in its range, whether it is new or has
-// begun with copies of all. `holdGeneration: 14` writes the entries of a cluster that has copies.
+// begun with copies of all.
 
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
@@ -10,7 +10,7 @@ import { partitionBusy } from '../../src/cluster/map-commands.ts';
 import { command, defineMachine, type NodeOptions, query } from '../../src/index.ts';
 import { copiesTopic } from '../../src/node/control/partitions/copies-check.ts';
 import { stepTopic } from '../../src/node/control/partitions/range-calls.ts';
-import { peerUnavailableError, unknownCallReason } from '../../src/node/peers/calls.ts';
+import { peerUnavailableError } from '../../src/node/peers/calls.ts';
 import {
   copiesMax,
   type LeaderStep,
@@ -23,6 +23,7 @@ import { encodeRequest } from '../../src/services/service/formats.ts';
 import { dataCodec } from '../../src/services/table/data-codec.ts';
 import { checkMachine } from '../../src/testing/index.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
+import { withEarlierRules } from '../support/earlier-steps.ts';
 import { electionMs, type NodeCluster, nodeCluster } from '../support/node-cluster.ts';
 
 type State = { tills: Map<string, number> };
@@ -80,7 +81,6 @@ type Shop = ReturnType<typeof shopOf>;
 const listed = (keys: readonly string[], cents: number): string[] =>
   keys.map((key) => `${key} ${cents}`).sort();
 const [closed, open] = [tills.slice(0, 12), tills.slice(12)];
-const held = { holdGeneration: 14 };
 
 async function started(
   shop: Shop,
@@ -92,6 +92,10 @@ async function started(
   return cluster;
 }
 
+/** A cluster whose partitions have all entries of `initial`, until the next deployment. */
+const withCopies: typeof started = (shop, partitions, settings) =>
+  started(withEarlierRules(shop), partitions, settings);
+
 async function trade(cluster: NodeCluster, shop: Shop): Promise<void> {
   const service = cluster.node('a').service(shop);
   await cluster.drive(
@@ -102,9 +106,8 @@ async function trade(cluster: NodeCluster, shop: Shop): Promise<void> {
   );
 }
 
-async function deploy(cluster: NodeCluster, shop: Shop, holdGeneration = 15): Promise<void> {
-  for (const nodeId of cluster.nodeIds)
-    await cluster.restart(nodeId, { stateMachine: shop, holdGeneration });
+async function deploy(cluster: NodeCluster, shop: Shop): Promise<void> {
+  for (const nodeId of cluster.nodeIds) await cluster.restart(nodeId, { stateMachine: shop });
   await cluster.run(15 * electionMs);
 }
 
@@ -121,9 +124,9 @@ function tillIn(cluster: NodeCluster, partitionId: number, among = tills): strin
   return among.find((till) => cluster.node('a').partitionOf(till) === partitionId) ?? assert.fail();
 }
 
-async function isUsed(cluster: NodeCluster): Promise<boolean> {
-  const { wayBack } = await cluster.drive(cluster.node('a').upgradeStatus());
-  return wayBack.generation === 15;
+function isConfined(cluster: NodeCluster): boolean {
+  const { partitions } = cluster.seat('a').layers?.replicas ?? assert.fail();
+  return partitions.values().some((each) => each.versionState?.facts._rules?.confine === 'applied');
 }
 
 const kinds: [string, object, Partial<NodeOptions>][] = [
@@ -157,23 +160,20 @@ for (const [kind, definition, settings] of kinds) {
       await cluster.drive(merge(cluster, targetId, sourceId));
     assert.deepEqual(await all(cluster, shop), listed(open, 101));
     assert.deepEqual(logged(cluster, 'stranded-rows-deleted'), []);
-    assert.ok(await isUsed(cluster));
+    assert.ok(isConfined(cluster));
   });
 
-  test(`${kind}, copies keep a merge off during a hold, and are dropped after it (slow)`, async () => {
-    await using cluster = await started(shop, 3, { ...settings, ...held });
+  test(`${kind}, stored copies are dropped (slow)`, async () => {
+    await using cluster = await withCopies(shop, 3, settings);
     await trade(cluster, shop);
     await cluster.drive(cluster.node('a').checkpoint(1));
     assert.equal((await all(cluster, shop)).length, open.length + 2 * tills.length);
-    const refusal = await cluster.driveFailure(merge(cluster, 1, 2));
-    assert.equal(refusal.code, 'UPGRADE_NEEDED');
-    assert.match(refusal.message, /`initial`.*without holdGeneration/);
-    assert.ok(!(await isUsed(cluster)));
+    assert.ok(!isConfined(cluster));
     await deploy(cluster, shop);
     assert.deepEqual(await all(cluster, shop), listed(open, 101));
     await cluster.drive(cluster.node('a').checkpoint(2));
     await deploy(cluster, shop);
-    assert.ok(await isUsed(cluster));
+    assert.ok(isConfined(cluster));
     for (const id of [1, 2, 3])
       assert.equal((await cluster.drive(cluster.node('a').verify(id))).outcome, 'equal');
     await cluster.drive(merge(cluster, 2, 1));
@@ -182,7 +182,7 @@ for (const [kind, definition, settings] of kinds) {
   });
 
   test(`${kind}, a changed copy stays, is reported, and keeps merges off (slow)`, async () => {
-    await using cluster = await started(shop, 2, { ...settings, ...held });
+    await using cluster = await withCopies(shop, 2, settings);
     const other = tillIn(cluster, 2);
     await cluster.drive(
       cluster
@@ -211,42 +211,23 @@ for (const [kind, definition, settings] of kinds) {
 
 const shop = shopOf();
 
-test('a service without foreign entries writes no step, and merges during a hold (slow)', async () => {
+test('a service without foreign entries writes no step, not even for a merge (slow)', async () => {
   for (const [each, partitions] of [
     [shopOf({ initial: () => stateOf([]) }), 2],
     [shop, 1],
   ] as const) {
-    await using cluster = await started(each, partitions, held);
-    for (const holdGeneration of [14, 15]) {
-      await deploy(cluster, each, holdGeneration);
-      const { partitionId } = await cluster.drive(cluster.node('a').splitPartition(1));
-      await cluster.drive(merge(cluster, 1, partitionId));
-    }
-    assert.ok(!(await isUsed(cluster)));
+    await using cluster = await started(each, partitions);
+    await cluster.run(15 * electionMs);
+    const { partitionId } = await cluster.drive(cluster.node('a').splitPartition(1));
+    await cluster.drive(merge(cluster, 1, partitionId));
+    assert.ok(!isConfined(cluster));
   }
-});
-
-test('during a hold, a merge goes on if only its target has copies of the other side (slow)', async () => {
-  const lower = keyRange({ fromHash: 0, endHash: hashEnd / 2 }, 'key');
-  const keys = tills.filter((till) => !lower.has(till));
-  const upperShop = shopOf({ initial: () => stateOf(keys) });
-  await using cluster = await started(upperShop, 2, held);
-  await cluster.drive(
-    cluster
-      .node('a')
-      .service(upperShop)
-      .close(keys[0] as string),
-  );
-  assert.equal((await cluster.driveFailure(merge(cluster, 2, 1))).code, 'UPGRADE_NEEDED');
-  await cluster.drive(merge(cluster, 1, 2));
-  assert.deepEqual(await all(cluster, upperShop), listed(keys.slice(1), 1));
-  assert.deepEqual(logged(cluster, 'stranded-rows-deleted'), []);
 });
 
 test('more copies than one step holds are dropped (slow)', async () => {
   const keys = Array.from({ length: 5 * copiesMax }, (_, at) => `till ${at}`);
   const large = shopOf({ initial: () => stateOf(keys) });
-  await using cluster = await started(large, 2, held);
+  await using cluster = await withCopies(large, 2);
   await all(cluster, large);
   await deploy(cluster, large);
   assert.deepEqual(await all(cluster, large), listed(keys, 1));
@@ -257,9 +238,9 @@ test('copies are dropped after a migration has changed them, and `initial` has l
     for (const [till, cents] of state.tills) state.tills.set(till, 2 * cents);
   };
   const second = shopOf({ version: 2, previous: shop, initial: () => stateOf([]), migrate });
-  await using cluster = await started(shop, 3, held);
+  await using cluster = await withCopies(shop, 3);
   await trade(cluster, shop);
-  await deploy(cluster, second, 14);
+  await deploy(cluster, withEarlierRules(second));
   assert.equal((await all(cluster, second)).length, open.length + 2 * tills.length);
   await deploy(cluster, second);
   assert.deepEqual(await all(cluster, second), listed(open, 202));
@@ -318,33 +299,33 @@ function skipCheck(t: TestContext, times: number): void {
   t.mock.method(copiesTopic, 'answer', nothing, { times });
 }
 
-test('if no voter knows the check, the node that begins the merge makes it (slow)', async (t) => {
-  await using cluster = await started(shop, 2, held);
-  await trade(cluster, shop);
+/** Partition 1 has a changed copy, which the count of stranded rows leaves out. */
+async function withChangedCopy(): Promise<NodeCluster> {
+  const stateMachine = (): StateMachine => Object.assign(shop(), { _strandedRows: async () => [] });
+  const cluster = await withCopies(shop, 2);
+  const service = cluster.node('a').service(shop);
+  await cluster.drive(service.setOther([tillIn(cluster, 1), tillIn(cluster, 2)]));
+  await deploy(cluster, stateMachine as Shop);
+  return cluster;
+}
+
+test('a changed copy keeps a merge off, also if the count of stranded rows leaves it out (slow)', async () => {
+  await using cluster = await withChangedCopy();
+  assert.match((await cluster.driveFailure(merge(cluster, 1, 2))).message, /has changed entries/);
+});
+
+test('if no voter answers the check, the node that begins the merge makes it (slow)', async (t) => {
+  await using cluster = await withChangedCopy();
   t.mock.method(copiesTopic, 'answer', () => {
-    throw peerUnavailableError('b', unknownCallReason, false);
+    throw peerUnavailableError('b', 'it is overloaded', false);
   });
-  assert.equal((await cluster.driveFailure(merge(cluster, 1, 2))).code, 'UPGRADE_NEEDED');
+  assert.match((await cluster.driveFailure(merge(cluster, 1, 2))).message, /has changed entries/);
 });
 
 test('a merge that has begun without the check is cancelled (slow)', async (t) => {
-  await using cluster = await started(shop, 2, held);
-  await trade(cluster, shop);
+  await using cluster = await withChangedCopy();
   skipCheck(t, 2);
   assert.match((await cluster.driveFailure(merge(cluster, 1, 2))).message, /cancelled/);
-});
-
-test('a merge that can no longer be cancelled waits before its seal, while writes go on (slow)', async (t) => {
-  await using cluster = await started(shop, 2, held);
-  await all(cluster, shop);
-  skipCheck(t, 4);
-  merge(cluster, 1, 2).catch(() => {});
-  await cluster.run(20 * electionMs);
-  await trade(cluster, shop);
-  assert.equal(cluster.node('a').partitionMap().changes.length, 1);
-  await deploy(cluster, shop);
-  await cluster.until(() => cluster.node('a').partitionMap().changes.length === 0, 'the merge');
-  assert.deepEqual(await all(cluster, shop), listed(open, 101));
 });
 
 test('a source that was sealed with its copies overwrites and revives nothing (slow)', async (t) => {
@@ -355,7 +336,7 @@ test('a source that was sealed with its copies overwrites and revives nothing (s
     machine._foreignEntries = async (...given) => (hidesCopies ? [] : await find(...given));
     return machine;
   };
-  await using cluster = await started(shop, 2, { ...held, stateMachine });
+  await using cluster = await started(shop, 2, { stateMachine });
   await cluster.run(5 * electionMs);
   await trade(cluster, shop);
   const answer = Reflect.get(stepTopic, 'answer');
@@ -363,11 +344,8 @@ test('a source that was sealed with its copies overwrites and revives nothing (s
     if (given[1].kind === 'merge') hidesCopies = false;
     return answer(...given);
   });
-  merge(cluster, 1, 2).catch(() => {});
-  await cluster.run(20 * electionMs);
+  await cluster.drive(merge(cluster, 1, 2));
   assert.ok(!hidesCopies);
-  await deploy(cluster, shop);
-  await cluster.until(() => cluster.node('a').partitionMap().changes.length === 0, 'the merge');
   assert.deepEqual(await all(cluster, shop), listed(open, 101));
   assert.deepEqual(logged(cluster, 'stranded-rows-deleted'), []);
 });
@@ -433,18 +411,6 @@ test('a copy that changes after the leader has listed it is kept', async () => {
   );
   const snapshot = await bytesOfSnapshot(await (machine.snapshot?.() ?? assert.fail()));
   assert.match(Buffer.from(snapshot).toString(), /^kommander service 6\n/);
-});
-
-test('a changed copy keeps a merge off, also if the count of stranded rows leaves it out (slow)', async () => {
-  const stateMachine = (): StateMachine => Object.assign(shop(), { _strandedRows: async () => [] });
-  await using cluster = await started(shop, 2, { ...held, stateMachine });
-  await cluster.drive(
-    cluster
-      .node('a')
-      .service(shop)
-      .setOther([tillIn(cluster, 1), tillIn(cluster, 2)]),
-  );
-  assert.match((await cluster.driveFailure(merge(cluster, 1, 2))).message, /has changed entries/);
 });
 
 test('a merge waits until its source has its initial entries (slow)', async () => {
@@ -559,7 +525,7 @@ test('other work runs while a large state is searched for copies (slow)', async 
 });
 
 test('a node searches one partition at a time for copies (slow)', async () => {
-  await using cluster = await started(shop, 9, held);
+  await using cluster = await withCopies(shop, 9);
   await all(cluster, shop);
   const mayEnd = Promise.withResolvers<void>();
   const searchers: string[] = [];
@@ -574,7 +540,7 @@ test('a node searches one partition at a time for copies (slow)', async () => {
       };
       return machine;
     };
-    await cluster.restart(nodeId, { stateMachine, holdGeneration: 15 });
+    await cluster.restart(nodeId, { stateMachine });
   }
   await cluster.run(15 * electionMs);
   const first = [...searchers];

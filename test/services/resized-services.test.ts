@@ -133,19 +133,3 @@ for (const [kind, machine] of Object.entries({ memory: notes, SQLite: notesInSql
         if (!isSplit) assert.match(reasons.join('\n'), /partition-not-split: .* partitions split/);
       });
     }
-
-test('a merge that waits for an upgrade is logged once (slow)', async (t) => {
-  const initial = () => ({ texts: new Map(keys.map((key) => [key, ''])) });
-  const seeded = defineMachine({ keyed: true, initial, commands: notes.commands });
-  const options = { machines: { notes: seeded }, partitions: 2, holdGeneration: 14 };
-  const { pass, count, reasons, checkpoint } = await open(t, {
-    ...options,
-    splitBytes: 65_536,
-    partitionsMin: 1,
-  });
-  await pass(lookMs);
-  await checkpoint();
-  await pass((calmPeriods + 5) * looksPerSurvey * lookMs);
-  assert.equal(count(), 2);
-  assert.equal(reasons.filter((reason) => reason.startsWith('resize-failed')).length, 1);
-});

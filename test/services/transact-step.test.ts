@@ -1,5 +1,4 @@
 // The step `transact` precedes the first command that may be a transaction, and what it sets lasts.
-// `holdGeneration: 14` writes the entries of a cluster from before the step.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -15,12 +14,11 @@ import {
 import type { ProposalInput, StateMachine } from '../../src/ports/state-machine.ts';
 import { recipeMachine } from '../../src/recipes/index.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
-import { testCluster } from '../../src/testing/index.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
 import { systemClock } from '../../src/time/system-clock.ts';
 import { workflowMachine } from '../../src/workflows/index.ts';
 import { backedUp, membersOf, restored } from '../support/backups.ts';
-import { asGeneration } from '../support/earlier-version.ts';
+import { withEarlierRules } from '../support/earlier-steps.ts';
 import { electionMs, type NodeCluster, nodeCluster } from '../support/node-cluster.ts';
 import { sqliteReplica } from '../support/sqlite-replica.ts';
 
@@ -45,8 +43,8 @@ const commands = {
 };
 const counts = defineMachine({ initial, keyed: true, commands });
 const secret = '0'.repeat(64);
-const held = { holdGeneration: 14 };
-const free = { holdGeneration: 15 };
+/** Writes the entries of a cluster from before the step. */
+const earlier = withEarlierRules(counts);
 
 const idle = { commands: { add: command(byKey, () => {}) } };
 const schema = 'CREATE TABLE t (k)';
@@ -131,26 +129,10 @@ const write = (...given: Parameters<typeof submit>) => given[0].drive(submit(...
 const sleep = (cluster: NodeCluster, ms: number) =>
   new Promise<void>((resolve) => void cluster.time.setTimer(ms, resolve));
 
-async function wayBack(cluster: NodeCluster): Promise<string> {
-  const { generation, endedBy } = (await cluster.drive(cluster.node('a').upgradeStatus())).wayBack;
-  return [generation, ...endedBy].join(' ');
-}
-
-test('a new partition begins with the step, which ends the way back', async () => {
+test('a new partition begins with the step', async () => {
   await using cluster = await started(counts);
   await write(cluster);
   assert.equal(kindsOn(cluster), 'transact write');
-  assert.equal(await wayBack(cluster), '15 transactions');
-});
-
-test('a node without a replica knows that too (slow)', async () => {
-  await using cluster = await testCluster({ nodes: 4, replicationFactor: 3, machines: { counts } });
-  await cluster.node().service(counts).add('k');
-  for (const nodeId of cluster.nodeIds) {
-    const { wayBack, features } = await cluster.node(nodeId).upgradeStatus();
-    const { state } = features.find(({ name }) => name === 'transactions') ?? {};
-    assert.deepEqual([wayBack.generation, wayBack.endedBy, state], [15, ['transactions'], 'inUse']);
-  }
 });
 
 test('every service of an application gets the step, unless it has only apply', async () => {
@@ -162,32 +144,32 @@ test('every service of an application gets the step, unless it has only apply', 
 });
 
 for (const nodes of [1, 3])
-  test(`on ${nodes} nodes, the step comes with the first write after a hold, and only once`, async () => {
-    await using cluster = await started(counts, held, nodes);
+  test(`on ${nodes} nodes, the step comes with the first write after an upgrade, and only once`, async () => {
+    await using cluster = await started(earlier, {}, nodes);
     await write(cluster);
-    assert.deepEqual([kindsOn(cluster), await wayBack(cluster)], ['journal write', '14']);
-    await deploy(cluster, counts, free);
+    assert.equal(kindsOn(cluster), 'journal write');
+    await deploy(cluster, counts);
     await cluster.run(20 * electionMs);
-    assert.equal(await wayBack(cluster), '14');
+    assert.equal(kindsOn(cluster), 'journal write');
     await cluster.drive(Promise.all(cluster.nodeIds.map((id) => submit(cluster, adding(id), id))));
-    await deploy(cluster, counts, free);
+    await deploy(cluster, counts);
     await cluster.run(20 * electionMs);
     await write(cluster);
     assert.equal(kindsOn(cluster), `journal write transact${' write'.repeat(nodes + 1)}`);
   });
 
 test("a single node's very first write after its upgrade follows the step", async () => {
-  await using cluster = await started(counts, held, 1);
+  await using cluster = await started(earlier, {}, 1);
   await write(cluster);
-  await deploy(cluster, counts, free);
+  await deploy(cluster, counts);
   await write(cluster);
   assert.equal(kindsOn(cluster), 'journal write transact write');
 });
 
 test('the first write does not wait for the step, and a step that is lost comes again', async () => {
-  await using cluster = await started(counts, held);
+  await using cluster = await started(earlier);
   await write(cluster);
-  await deploy(cluster, counts, free);
+  await deploy(cluster, counts);
   await cluster.run(10 * electionMs);
   await cluster.makeLeader('a');
   const lastIndex = () => cluster.node('a').status().partitions[1]?.lastIndex ?? 0;
@@ -206,20 +188,19 @@ test('the first write does not wait for the step, and a step that is lost comes 
 });
 
 test('a timer fires only after the step', async () => {
-  await using cluster = await started(counts, held);
+  await using cluster = await started(earlier);
   await write(cluster, counts.encode({ name: 'remind', input: 'k' }));
-  await deploy(cluster, counts, free);
+  await deploy(cluster, counts);
   await cluster.run(110 * electionMs);
   assert.match(kindsOn(cluster), /^journal write \w+ transact fire$/);
 });
 
 test('a migration runs only after the step', async () => {
-  await using cluster = await started(counts, held);
+  await using cluster = await started(earlier);
   await write(cluster);
   await deploy(
     cluster,
     defineMachine({ version: 2, previous: counts, initial, keyed: true, commands }),
-    free,
   );
   await cluster.run(20 * electionMs);
   assert.equal(kindsOn(cluster), 'journal write transact switch');
@@ -273,72 +254,23 @@ test('a write that was queued with the switch follows the step', async () => {
   assert.match(kindsOn(cluster), /write switch transact write$/);
 });
 
-/** "c" has formed the cluster with 0.12.0, and has failed before anybody has noted its release. */
-async function withUnheardFounder(): Promise<NodeCluster> {
-  const cluster = nodeCluster();
-  await cluster.drive(Promise.all(cluster.nodeIds.map((id) => beginAs(cluster, id, id === 'c'))));
-  await cluster.makeLeader('a');
-  await write(cluster);
-  await cluster.crash('c');
-  for (const nodeId of 'ab') {
-    const { releases, table } = cluster.seat(nodeId).layers?.peers ?? assert.fail();
-    releases.clusterLevel = 0;
-    Object.assign(table.get('c') ?? {}, { gossipedVersions: undefined });
-  }
-  return cluster;
-}
-
-function beginAs(cluster: NodeCluster, nodeId: string, isEarlier: boolean) {
-  const transport = cluster.network.transport();
-  const start = { transport: isEarlier ? asGeneration(14, transport) : transport };
-  const opening = cluster.begin(nodeId, watched(cluster, nodeId, counts, start));
-  cluster.seat(nodeId).transport = transport;
-  return opening;
-}
-
-for (const [isEarlier, kinds] of [
-  [true, 'journal write write'],
-  [false, 'journal write transact write'],
-] as const)
-  test(`a write waits for a founder of ${isEarlier ? 'the last' : 'this'} release`, async () => {
-    await using cluster = await withUnheardFounder();
-    const writing = submit(cluster);
-    await cluster.run(electionMs / 2);
-    assert.equal(kindsOn(cluster), 'journal write');
-    await cluster.drive(Promise.all([beginAs(cluster, 'c', isEarlier), writing]));
-    assert.equal(kindsOn(cluster), kinds);
-  });
-
-test('a founder that stays silent is named to the callers, and can be removed', async () => {
-  await using cluster = await withUnheardFounder();
-  const { type, data } = adding('k');
-  const hurried = cluster.node('a').replicate(1, type, data, { timeoutMs: 20 });
-  assert.match((await cluster.driveFailure(hurried)).message, /^"c" has not been heard/);
-  for (const nodeId of 'ba') {
-    const { code, message } = await cluster.driveFailure(submit(cluster, adding('k'), nodeId));
-    assert.equal(code, 'PROPOSAL_DROPPED');
-    assert.match(message, /^"c" has not been heard since the cluster was formed.*or remove it/);
-  }
-  await cluster.drive(cluster.node('a').setMembers({ c: 'removed' }));
-  await write(cluster);
-  assert.equal(kindsOn(cluster), 'journal write transact write');
-});
-
 test('a partition that begins with its own entries of `initial` needs no further step', async () => {
   const tills = () => new Map(Array.from('abcdefgh', (key) => [key, 0]));
   const service = defineMachine({ initial: tills, keyed: true, commands });
-  await using cluster = nodeCluster({ partitions: 2, settings: { stateMachine: service } });
-  await cluster.openAll();
+  await using cluster = nodeCluster({ nodes: 1, partitions: 2 });
+  await deploy(cluster, service);
   await cluster.run(10 * electionMs);
-  assert.equal(await wayBack(cluster), '15 ownEntries transactions');
+  const key = Array.from('abcdefgh').find((each) => cluster.node('a').partitionOf(each) === 1);
+  await write(cluster, adding(key ?? assert.fail()));
+  assert.equal(kindsOn(cluster), 'confine confine write');
 });
 
-for (const [age, start, kinds] of [
-  ['from before the step gets it', held, /^(journal write )?transact write$/],
-  ['from after the step keeps it', free, /^(transact write )?write$/],
+for (const [age, service, kinds] of [
+  ['from before the step gets it', earlier, /^(journal write )?transact write$/],
+  ['from after the step keeps it', counts, /^(transact write )?write$/],
 ] as const)
   test(`a restored backup ${age} (slow)`, async (t) => {
-    await using cluster = await started(counts, start);
+    await using cluster = await started(service);
     await write(cluster);
     const { directory } = await backedUp(t, cluster, 'a');
     await using copy = await restored(directory, { settings: { stateMachine: counts } });

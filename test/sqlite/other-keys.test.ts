@@ -11,6 +11,7 @@ import { triggerLimits } from '../../src/sqlite/digest.ts';
 import { type Database, sqlite } from '../../src/sqlite/index.ts';
 import { checkMachine, testCluster } from '../../src/testing/index.ts';
 import { bytesOfSnapshot, snapshotDataOf } from '../../src/testing/snapshot-bytes.ts';
+import { withEarlierRules } from '../support/earlier-steps.ts';
 import { anything, type SqliteReplica, sqliteReplica } from '../support/sqlite-replica.ts';
 
 const initial = sqlite({
@@ -136,7 +137,7 @@ test('a command that shares a commit with the step can undo a part while it iter
   }
 });
 
-test('before the step, an insert fails with the text of 0.12.0, and REPLACE is not watched', async () => {
+test('before the step, an insert fails with its earlier text, and REPLACE is not watched', async () => {
   await using replica = sqliteReplica(linked);
   await withAccounts(replica);
   await assert.rejects(
@@ -162,15 +163,15 @@ test('a command that turns the error at another key into its own still fails wit
 });
 
 test('before the step, such a command takes effect, is a finding, and prevents splits until a new version (slow)', async () => {
-  await using cluster = await testCluster({
-    machines: { bank },
-    logger: () => {},
-    holdGeneration: 14,
-  });
-  const service = cluster.node().service(bank);
+  const earlier = withEarlierRules(bank);
+  await using cluster = await testCluster({ machines: { bank: earlier }, logger: () => {} });
+  const service = cluster.node().service(earlier);
   for (const id of 'ab') await service.open(id);
   await service.transfer('b');
-  await assert.rejects(cluster.node().splitPartition(bank), { code: 'PARTITION_REFUSED', message });
+  await assert.rejects(cluster.node().splitPartition(earlier), {
+    code: 'PARTITION_REFUSED',
+    message,
+  });
   assert.deepEqual(await service.balance('b'), { balance: 110 });
   const { findings } = await cluster.node().explain();
   assert.match(findings.find(({ cause }) => cause === 'apply-bug')?.evidence.join() ?? '', message);

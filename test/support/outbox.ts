@@ -10,6 +10,7 @@ import {
   unchecked,
 } from '../../src/index.ts';
 import { sqlite } from '../../src/sqlite/index.ts';
+import type { EarlierRules } from './earlier-steps.ts';
 import { type NodeClusterOptions, nodeCluster } from './node-cluster.ts';
 
 export const stores = ['memory', 'SQLite'] as const;
@@ -40,11 +41,17 @@ export type Outbox = ReturnType<typeof outboxOf>;
 interface OutboxOptions extends NodeClusterOptions {
   readonly store?: (typeof stores)[number];
   readonly journal?: JournalBounds;
+  readonly rules?: EarlierRules;
 }
 
-export async function outbox({ store = 'memory', journal = {}, ...options }: OutboxOptions = {}) {
+export async function outbox({
+  store = 'memory',
+  journal = {},
+  rules,
+  ...options
+}: OutboxOptions = {}) {
   const machine = outboxOf(store, { keptMs: 0, keptBytes: 0, bytesMax: 4_096, ...journal });
-  const settings = { stateMachine: machine, ...options.settings };
+  const settings = { stateMachine: rules?.of(machine) ?? machine, ...options.settings };
   const cluster = nodeCluster({ nodes: 1, ...options, settings });
   await cluster.openAll();
   for (let id = 1; id <= (options.partitions ?? 1); id++) await cluster.leader(id);

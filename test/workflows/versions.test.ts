@@ -145,28 +145,3 @@ test('workflows that are deployed while a node is down begin with the latest ver
   await reached({ cluster, flows }, [twice, 'a'], 'completed');
   await flows.close();
 });
-
-for (const holder of ['b', 'c'])
-  test(`version 7 waits for the holdGeneration of ${holder}, even while it is down (slow)`, async () => {
-    const options = { nodes: 3, machines: { workflows: workflowMachine }, holdGeneration: 14 };
-    await using cluster = await testCluster(options);
-    const versions = (): unknown[] =>
-      cluster
-        .node('a')
-        .status()
-        .partitions.flatMap(({ machineVersion }) => machineVersion ?? []);
-    await openWorkflows(cluster.node('a')).start('any', undefined);
-    // This member is then one that a survey overlooks.
-    const partitions = cluster.node('a').partitionIds().slice(1);
-    if (holder === 'c') await cluster.node('a').setMembers({ c: 'none' }, { partitions });
-    for (const nodeId of ['a', 'b', 'c'].filter((each) => each !== holder))
-      await cluster.restart(nodeId, { holdGeneration: 15 });
-    await cluster.advance(5_000);
-    await cluster.stop(holder);
-    await cluster.advance(10_000);
-    assert.deepEqual(versions(), [6]);
-    await cluster.restart(holder, { holdGeneration: 15 });
-    await until(cluster, async () => versions()[0] === 7);
-    const { wayBack } = await cluster.node('a').upgradeStatus();
-    assert.deepEqual(wayBack.endedBy, ['workflowRoom']);
-  });

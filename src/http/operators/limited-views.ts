@@ -97,7 +97,6 @@ const causesOfEveryService: ReadonlySet<FindingCause> = new Set([
   'messages-waiting',
   'messages-failed',
   'messages-looping',
-  'edit-not-frozen',
   'state-lacks-fields',
 ] as const);
 

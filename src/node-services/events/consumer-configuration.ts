@@ -16,7 +16,7 @@ const firstPauseMs = 10;
 /** The pauses grow to this, because each attempt is a write, and an upgrade may take long. */
 const pauseMsMax = 5_000;
 
-/** Waits until every partition keeps the unread records, unless the cluster cannot do that yet. */
+/** Waits until every partition keeps the unread records, unless its journal must be converted. */
 export async function guard(journals: Journals, settings: SubscriptionSettings): Promise<void> {
   const { consumer, hold, refusals } = settings;
   const name = consumer ?? hold;
@@ -25,7 +25,7 @@ export async function guard(journals: Journals, settings: SubscriptionSettings):
     await writeEverywhere(journals, { kind: 'guard', name, refusals });
     journals.access.passesHandlers = true;
   } catch (error) {
-    // The leaders make up for it when all members have been upgraded.
+    // The leader makes up for it once it has converted the journal.
     if (!isKommanderError(error, 'UPGRADE_NEEDED')) throw error;
   }
 }

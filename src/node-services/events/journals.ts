@@ -7,7 +7,7 @@
 // answer counts only if no split or merge has changed the range during the call, according to this
 // node's partition map.
 
-import { type ErrorCode, isKommanderError } from '../../base/errors.ts';
+import { isKommanderError } from '../../base/errors.ts';
 import type { SpanRange } from '../../base/hash-spans.ts';
 import { waitUnless } from '../../base/wait-unless.ts';
 import type { QueryWork, WaitOptions } from '../../node/shared/index.ts';
@@ -98,23 +98,21 @@ export class Journals {
     return { timeoutMs: this.#limits.timeoutMs, expectedMs };
   }
 
-  /** @throws CURSOR_GONE, TOO_MANY_CONSUMERS, MACHINE_VERSION; for `guard`, UPGRADE_NEEDED */
+  /** @throws CURSOR_GONE, TOO_MANY_CONSUMERS, MACHINE_VERSION */
   async write(range: MachineRange, step: ConsumerStep): Promise<void> {
     const route = this.access.keys.routeAt(range.fromHash);
     const data = encodeCall(this.#callOf(consumerCall, step));
-    const _feature = step.kind === 'guard' ? 'guardedConsumers' : undefined;
     const attempt = async (limits: WaitOptions): Promise<void> => {
       // If the partition still runs a version that is a plain `apply` function, that would treat
       // the entry as a command that it cannot decode.
       await this.#awaitVersionWithEvents(range, limits);
       // These steps take and renew the claims of the few consumers, which are leases.
-      const urgent = { ...limits, _isUrgent: 'always', _feature } as const;
+      const urgent = { ...limits, _isUrgent: 'always' } as const;
       const { partitionId, index, result } = await route.replicate(callType, data, urgent);
       this.noteIndex(partitionId, index);
       resultOf(result);
     };
-    // A subscription must not wait for the end of an upgrade.
-    await this.withRetries(attempt, _feature && 'UPGRADE_NEEDED');
+    await this.withRetries(attempt);
   }
 
   /**
@@ -192,11 +190,8 @@ export class Journals {
     return { name, key: '', firstVersion, lastVersion: newest.number, inputs: [input] };
   }
 
-  /** Retries a call after transient errors other than `finalCode`, until the timeout. */
-  async withRetries<Result>(
-    attempt: (limits: WaitOptions) => Promise<Result>,
-    finalCode?: ErrorCode,
-  ): Promise<Result> {
+  /** Retries a call after transient errors, until the timeout. */
+  async withRetries<Result>(attempt: (limits: WaitOptions) => Promise<Result>): Promise<Result> {
     const { clock, attemptMs } = this.access.owner.timing;
     const { signal } = this.#limits;
     const { timeoutMs } = this.#limits;
@@ -208,7 +203,6 @@ export class Journals {
         return await attempt({ ...this.#limits, timeoutMs: Math.min(attemptMs, restMs) });
       } catch (error) {
         const isTransient = isKommanderError(error) && (error.retryable || error.mayHaveCommitted);
-        if (isTransient && error.code === finalCode) throw error;
         // A result that is too large would fill the heap again and again.
         if (!isTransient || (isQueryError(error) && error.code === 'MEMORY_FULL')) throw error;
         // The answer of a slow query may be lost, which shows only when all its time has passed.

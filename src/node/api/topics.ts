@@ -3,7 +3,6 @@
 import type { Topic } from '../peers/index.ts';
 import { copyTopics } from './copies/remote-copies.ts';
 import { chainTopic } from './diagnosis/certificate-report.ts';
-import { formerTopics } from './diagnosis/former-topics.ts';
 import { diagnosisTopic } from './diagnosis/inquiry.ts';
 import { rebuildTopic } from './divergence/rebuild.ts';
 import { replicaQueryTopic } from './routing/replica-query.ts';
@@ -18,7 +17,6 @@ export const apiTopics: readonly Topic<unknown, unknown, Api>[] = [
   upgradeTopic,
   usedFeaturesTopic,
   diagnosisTopic,
-  ...Object.values(formerTopics),
   chainTopic,
   ...copyTopics,
 ];

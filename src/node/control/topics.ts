@@ -15,7 +15,7 @@ import {
   stepTopic,
 } from './partitions/range-calls.ts';
 import { absencesTopic } from './standbys/absences.ts';
-import { standbyHealthTopic, standbyTopic } from './standbys/report.ts';
+import { standbyHealthTopic } from './standbys/report.ts';
 import type { Control } from './state/context.ts';
 
 export const controlTopics: readonly Topic<unknown, unknown, Control>[] = [
@@ -30,7 +30,6 @@ export const controlTopics: readonly Topic<unknown, unknown, Control>[] = [
   nextMachineTopic,
   machinesTopic,
   clockTopic,
-  standbyTopic,
   absencesTopic,
   receiverTopic,
   standbyHealthTopic,

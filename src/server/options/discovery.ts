@@ -138,8 +138,9 @@ function readLines(
 
 /**
  * Secrets of multicast: the first one signs, a second one is still accepted. All nodes must derive
- * the same secrets from one file, and those of 0.12.0 try UTF-8 first. Only if that gives a
- * secret that is too short is the encoding taken from the byte order mark.
+ * the same secrets from one file, whatever their releases, so this order must never change: UTF-8
+ * comes first. Only if that gives a secret that is too short is the encoding taken from the byte
+ * order mark.
  */
 export function secretLines(bytes: Uint8Array): readonly string[] {
   const lines = linesOf(Buffer.from(bytes).toString());

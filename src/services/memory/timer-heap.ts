@@ -40,7 +40,7 @@ export class TimerHeap implements TimerTable {
     const at = former?.at ?? this.heap.length;
     const timer = { key, id, dueMs, command, input, at };
     if (former?.failure) this.#failures.delete(former);
-    // Other timers must not have the field, or their digest would differ from that on 0.12.0.
+    // Other timers must not have the field, or their digest would differ between releases.
     if (failure) this.#failures.add(Object.assign(timer, { failure }));
     this.#bySlot.set(slot, timer);
     this.#settle(timer, at);

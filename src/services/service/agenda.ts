@@ -15,9 +15,6 @@ import { sheddableBytesOf } from './shedding.ts';
 import { canSplit } from './store.ts';
 import { findVersion, type Version, type Versions, versionsBetween } from './versions.ts';
 
-/** The version of the workflows that 0.12.0 has. */
-const formerWorkflowsVersion = 6;
-
 export function agendaOf(replica: Replica): Agenda {
   const { versions, store } = replica;
   const { header, timers, splitObstacle, durableBytes, statementBytesMax } = store;
@@ -59,7 +56,6 @@ export function agendaOf(replica: Replica): Agenda {
     ...(versions.newest.definition.name !== undefined && { hasName: true }),
     ...(workflowsKey in newest.definition && {
       _comesWithRelease: true,
-      _formerVersion: formerWorkflowsVersion,
       _memory: {
         sheddableBytes: currentVersion && sheddableBytesOf(store, currentVersion),
         room: currentVersion && roomFactsOf(store, currentVersion),

@@ -40,13 +40,13 @@ export interface Header extends LogTime {
   keepsFailedTimers?: true;
   /** Absent while a failed timer loses its time, as in format 2. */
   ordersFailedTimers?: true;
-  /** Absent while a consumer without `whenFull` loses events, as up to format 4 and in 0.12.0. */
+  /** Absent while a consumer without `whenFull` loses events, as up to format 4. */
   guardsConsumers?: true;
   /** The partition's range. Absent until the step `confine`, which most services never need. */
   keys?: OwnKeys;
   /**
    * Absent while a failed command keeps its changes in memory, and any command may change the data
-   * of other keys, as up to format 6 and in 0.12.0.
+   * of other keys, as up to format 6.
    */
   hasTransactions?: true;
   /** Comes with that, and makes the random numbers of commands unpredictable. Never show it. */
@@ -62,10 +62,7 @@ export interface Header extends LogTime {
 
 export const formatMax = 7;
 
-/**
- * The format of a snapshot or database, which says what rules its timers and its journal follow.
- * 0.12.0 refuses those above 4.
- */
+/** The format of a snapshot or database, which says what rules its timers and journal follow. */
 export function formatOf(header: Header): number {
   const { keepsFailedTimers, ordersFailedTimers, guardsConsumers, marks } = header;
   if (header.hasTransactions) return 7;

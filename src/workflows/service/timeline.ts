@@ -62,7 +62,7 @@ export interface Timeline extends RunDetails {
   readonly hasContinued: boolean;
   /**
    * From the last thing that the history keeps to the last retry of the run. The attempts that
-   * retries have dropped lie in it. Nodes of 0.12.0 do not tell it.
+   * retries have dropped lie in it.
    */
   readonly retryWait?: { readonly fromMs: number; readonly untilMs: number } | undefined;
 }

@@ -3,7 +3,6 @@
 import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { decode, encode } from '../../../src/base/codec.ts';
-import { oldestGeneration } from '../../../src/base/release.ts';
 import { askSections, diagnosisTopic } from '../../../src/node/api/diagnosis/inquiry.ts';
 import { memberSections, noReplicas, sections } from '../../../src/node/api/diagnosis/sections.ts';
 import { inquiryTimeoutMs } from '../../../src/node/peers/index.ts';
@@ -114,25 +113,4 @@ test('a section that fails is logged, and does not cost the others', async (t) =
   );
   const logged = cluster.seat('b').observed.filter(({ fields }) => fields.error === error);
   assert.equal(logged.length, 1);
-});
-
-test('a peer of 0.12.0 is asked by the topics that it has', async (t) => {
-  const { cluster, calls, ask } = await watched(t);
-  const present = await ask();
-  const peer = layersOf(cluster, 'a').peers.table.get('b') ?? assert.fail();
-  const versions = { ...peer.gossipedVersions, generation: oldestGeneration };
-  Object.defineProperty(peer, 'gossipedVersions', { get: () => versions, set() {} });
-  calls.length = 0;
-  const former = await ask();
-  const topics = 'node states stores services incidents certificates founder overload registry';
-  assert.deepEqual(
-    calls,
-    `${topics} runtime notes`.split(' ').map((name) => `diagnosis.${name}`),
-  );
-  const moving = { node: undefined, states: undefined };
-  assert.deepEqual(
-    { ...former, ...moving },
-    { ...present, ...moving, frames: undefined, logs: undefined },
-  );
-  assert.deepEqual([former.node?.nodeId, former.states?.bugs], ['b', []]);
 });

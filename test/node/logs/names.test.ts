@@ -155,29 +155,7 @@ test('the option stateMachine gets no log, even after a crash during its removal
   assert.equal(again.partitionId, id + 1);
 });
 
-test('no log is named while a member holds the last generation, and one ends the way back', async () => {
-  await using cluster = nodeCluster({ machine: undefined });
-  await cluster.drive(
-    Promise.all([
-      cluster.begin('a'),
-      cluster.begin('b'),
-      cluster.begin('c', { holdGeneration: 14 }),
-    ]),
-  );
-  const create = () => cluster.node('a').createPartition({ name: 'orders' });
-  const error = await cluster.driveFailure(create());
-  assert.deepEqual([error.code, error.details], ['UPGRADE_NEEDED', { peer: 'c' }]);
-  await cluster.restart('c');
-  await cluster.run(500);
-  const { partitionId } = await cluster.drive(create());
-  await cluster.drive(cluster.node('a').removePartition(partitionId));
-  await cluster.restart('b');
-  await cluster.run(500);
-  const { wayBack } = await cluster.drive(cluster.node('b').upgradeStatus());
-  assert.deepEqual(wayBack.endedBy, ['namedLogs']);
-});
-
-test('the log store may leave the format of the last release only once a log is named', async () => {
+test('the log store may use the format for lasting logs only once a log is named', async () => {
   await using cluster = nodeCluster({ nodes: 1, machine: undefined });
   let isAllowed = false;
   const _allowLastingLogs = (): void => {

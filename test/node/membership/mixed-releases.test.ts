@@ -3,9 +3,14 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { oldestGeneration, ownGeneration, releaseVersion } from '../../../src/base/release.ts';
+import {
+  oldestGeneration,
+  oldestVersion,
+  ownGeneration,
+  releaseVersion,
+} from '../../../src/base/release.ts';
 import type { UpgradeStatus } from '../../../src/index.ts';
-import { featureNames, features, noteOwnExpiry } from '../../../src/node/peers/index.ts';
+import { featureNames, featureOf } from '../../../src/node/peers/index.ts';
 import { gossiping } from '../../../src/testing/simulation/processes/releases.ts';
 import { joinAll, joinsEnd, membersOf, rosterOf, through } from '../../support/changing-cluster.ts';
 import { counterCluster } from '../../support/counter-cluster.ts';
@@ -18,6 +23,7 @@ import {
   nodeCluster,
   text,
 } from '../../support/node-cluster.ts';
+import { testFeature } from '../../support/test-feature.ts';
 
 async function opened(options: NodeClusterOptions = {}): Promise<NodeCluster> {
   const cluster = nodeCluster(options);
@@ -42,7 +48,7 @@ function safeIn({ nodes }: UpgradeStatus): string {
   return nodes.flatMap(({ nodeId, restart }) => (restart.isSafe ? nodeId : [])).join('');
 }
 
-/** The features that are held back, such as `lastingKeys c:hold`. */
+/** The features that are held back, such as `testFeature c:hold`. */
 function heldIn({ features }: UpgradeStatus): string[] {
   return features
     .filter(({ state }) => state === 'heldBack')
@@ -61,13 +67,8 @@ function allHeldBy(obstacles: string): string[] {
   return featureNames.map((name) => `${name} ${obstacles}`);
 }
 
-/** Makes the first use of a feature of this release known to the running nodes. */
-function useFeature(cluster: NodeCluster): void {
-  for (const { layers, node } of cluster.seats.values())
-    if (layers !== undefined && node !== undefined) noteOwnExpiry(layers.peers);
-}
-
-test('the status names the generation of each node, and who holds each feature back', async () => {
+test('the status names the generation of each node, and who holds each feature back', async (t) => {
+  testFeature(t);
   await using cluster = await opened();
   await downgrade(cluster, 'c');
   const status = await statusAt(cluster);
@@ -82,10 +83,11 @@ test('the status names the generation of each node, and who holds each feature b
 
 test('a gate lives for one release', () => {
   assert.equal(ownGeneration, oldestGeneration + 1);
-  for (const name of featureNames) assert.equal(features[name].generation, ownGeneration, name);
+  for (const name of featureNames) assert.equal(featureOf(name).generation, ownGeneration, name);
 });
 
-test('only the use of a feature prevents a downgrade, and restarts do not forget it (slow)', async () => {
+test('only the use of a feature prevents a downgrade (slow)', async (t) => {
+  const feature = testFeature(t);
   await using cluster = await opened({ nodes: 4, firstMembers: 3 });
   await joinAll(cluster, 'd');
   await cluster.drive(cluster.node('a').createPartition());
@@ -93,18 +95,16 @@ test('only the use of a feature prevents a downgrade, and restarts do not forget
   await cluster.run(30 * electionMs);
   const possible = { generation: oldestGeneration, endedBy: [], isCertain: true, waitsFor: [] };
   assert.deepEqual((await statusAt(cluster)).wayBack, possible);
-  useFeature(cluster);
-  await put(cluster);
-  for (const nodeId of cluster.nodeIds) await cluster.crash(nodeId);
-  await cluster.open('a');
+  feature.use();
   assert.deepEqual((await statusAt(cluster)).wayBack, {
     ...possible,
     generation: ownGeneration,
-    endedBy: ['lastingKeys'],
+    endedBy: ['testFeature'],
   });
 });
 
-test('the release of a member that is down is remembered across restarts', async () => {
+test('the release of a member that is down is remembered across restarts', async (t) => {
+  testFeature(t);
   await using cluster = await opened();
   const heldWithoutC = async (): Promise<string[]> => {
     await cluster.run(electionMs);
@@ -133,7 +133,8 @@ test('a status that is aborted does not call the nodes down', async () => {
   await assert.rejects(cluster.drive(status), { code: 'ABORTED' });
 });
 
-test('the hold of a node that is down outlasts the restarts of the others, until it is lifted (slow)', async () => {
+test('the hold of a node that is down outlasts the restarts of the others, until it is lifted (slow)', async (t) => {
+  testFeature(t);
   await using cluster = await opened();
   const restartWithoutC = async (holdGeneration: number): Promise<UpgradeStatus> => {
     await cluster.restart('c', { holdGeneration });
@@ -151,7 +152,8 @@ test('the hold of a node that is down outlasts the restarts of the others, until
   assert.deepEqual(heldIn(lifted), []);
 });
 
-test('a member that has gone permanently with its hold can be removed', async () => {
+test('a member that has gone permanently with its hold can be removed', async (t) => {
+  testFeature(t);
   await using cluster = await opened();
   await cluster.restart('c', { holdGeneration: oldestGeneration });
   await cluster.run(electionMs);
@@ -160,12 +162,13 @@ test('a member that has gone permanently with its hold can be removed', async ()
   assert.deepEqual(heldIn(await statusAt(cluster)), []);
 });
 
-test('the hold of one node keeps every feature off, unless the cluster has used one', async () => {
+test('the hold of one node keeps every feature off, unless the cluster has used one', async (t) => {
+  const feature = testFeature(t);
   await using cluster = await opened();
   await cluster.restart('c', { holdGeneration: oldestGeneration });
   await cluster.run(electionMs);
   assert.deepEqual(heldIn(await statusAt(cluster)), allHeldBy('c:hold'));
-  useFeature(cluster);
+  feature.use();
   assert.deepEqual(heldIn(await statusAt(cluster)), []);
 });
 
@@ -173,19 +176,22 @@ test('a hold for a release before the last is refused, with what to do', async (
   await using cluster = nodeCluster({ nodes: 1 });
   await assert.rejects(cluster.open('a', { holdGeneration: oldestGeneration - 1 }), {
     code: 'INVALID_OPTION',
-    message: /possible only to 0\.12\.0, so give 14 .* or leave the option out/,
+    message: new RegExp(
+      `only to ${oldestVersion}, so give ${oldestGeneration} .* leave the option out`,
+    ),
   });
 });
 
-test('the last release joins, until the cluster has used a feature that it lacks (slow)', async () => {
+test('the last release joins, until the cluster has used a feature that it lacks (slow)', async (t) => {
+  const feature = testFeature(t);
   await using cluster = await opened({ nodes: 5, firstMembers: 3 });
   const last = () => ({ transport: asGeneration(oldestGeneration, cluster.network.transport()) });
   await joinAll(cluster, 'd', last());
   assert.deepEqual(membersOf(cluster), ['abcd/', 'abcd/']);
   await cluster.close('d');
   await cluster.open('d', through(cluster, 'a'));
-  useFeature(cluster);
-  const message = /uses expiring the library's sessions .*: upgrade this node/;
+  feature.use();
+  const message = /uses the feature of a test: upgrade this node/;
   await assert.rejects(joinAll(cluster, 'e', { ...last(), joinTimeoutMs: 300 }), { message });
   assert.equal(rosterOf(cluster), 'a b c d');
   await cluster.crash('c');
@@ -195,9 +201,10 @@ test('the last release joins, until the cluster has used a feature that it lacks
   await assert.rejects(cluster.drive(cluster.node('a').readmit('c')), { message });
 });
 
-test('a node that gossips as the last release after its admission gets no replica until it is upgraded (slow)', async () => {
+test('a node that gossips as the last release after its admission gets no replica until it is upgraded (slow)', async (t) => {
+  const feature = testFeature(t);
   await using cluster = await opened({ nodes: 4, firstMembers: 3 });
-  useFeature(cluster);
+  feature.use();
   const join = through(cluster, 'a');
   const transport = gossiping(() => oldestGeneration, cluster.network.transport());
   await cluster.open('d', { ...join, transport });
@@ -210,7 +217,8 @@ test('a node that gossips as the last release after its admission gets no replic
   assert.deepEqual(membersOf(cluster), ['abcd/', 'abcd/']);
 });
 
-test('while one of three nodes is down only that one may be restarted, and without a quorum none', async () => {
+test('while one of three nodes is down only that one may be restarted, and without a quorum none', async (t) => {
+  testFeature(t);
   await using cluster = await opened();
   assert.equal(safeIn(await statusAt(cluster)), 'abc');
   await cluster.crash('c');

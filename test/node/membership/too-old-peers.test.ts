@@ -3,7 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { oldestGeneration } from '../../../src/base/release.ts';
+import { oldestGeneration, oldestVersion, ownGeneration } from '../../../src/base/release.ts';
 import type { NodeOptions } from '../../../src/index.ts';
 import { receiveFrame } from '../../../src/node/inbox.ts';
 import type { Frame } from '../../../src/ports/transport.ts';
@@ -11,7 +11,9 @@ import { joinAll, rosterOf, through } from '../../support/changing-cluster.ts';
 import { asGeneration } from '../../support/earlier-version.ts';
 import { electionMs, type NodeCluster, nodeCluster, text } from '../../support/node-cluster.ts';
 
-const advice = /too old.*Upgrade all nodes to 0\.12\.0 first, or stop all nodes and start them/;
+const advice = new RegExp(
+  `too old.*Upgrade all nodes to ${oldestVersion} first, or stop all nodes and start them`,
+);
 
 function tooOld(cluster: NodeCluster): Pick<NodeOptions, 'transport'> {
   return { transport: asGeneration(oldestGeneration - 1, cluster.network.transport()) };
@@ -135,9 +137,11 @@ test('a delayed gossip from before an upgrade does not cut the node off for long
   await using cluster = await beside('');
   await cluster.crash('b');
   const peer = cluster.seat('a').layers?.peers.table.get('c') ?? assert.fail();
-  Object.assign(peer, { gossipedVersions: { ...peer.gossipedVersions, generation: 13 } });
+  Object.assign(peer, {
+    gossipedVersions: { ...peer.gossipedVersions, generation: oldestGeneration - 1 },
+  });
   await cluster.run(2 * electionMs);
-  assert.equal(peer.gossipedVersions?.generation, 15);
+  assert.equal(peer.gossipedVersions?.generation, ownGeneration);
   await put(cluster);
 });
 
@@ -159,7 +163,7 @@ test('an old node of another cluster with the name of a member does not get that
   });
   assert.ok(cluster.seat('a').observed.some(({ name }) => name === 'roster-refused'));
   assert.deepEqual(complaintsOf(cluster, 'a'), []);
-  assert.equal(layers?.peers.table.get('c')?.gossipedVersions?.generation, 15);
+  assert.equal(layers?.peers.table.get('c')?.gossipedVersions?.generation, ownGeneration);
 });
 
 test('a node that is too old is neither admitted nor readmitted', async () => {

@@ -85,21 +85,6 @@ test("the library's own sessions end after some minutes, also behind a key that 
   const lastIndex = statusOf(cluster)?.lastIndex;
   await cluster.run(hourMs);
   assert.equal(statusOf(cluster)?.lastIndex, lastIndex, 'the key alone causes no entries');
-  await cluster.drive(cluster.node('a').checkpoint(1));
-  await cluster.restart('a');
-  assert.equal((await cluster.drive(cluster.node('a').upgradeStatus())).wayBack.generation, 15);
-});
-
-test('a cluster that keeps a downgrade possible remembers keys too, until other sessions fill the room', async () => {
-  await using cluster = await opened({ sessionsMax: 100, holdGeneration: 14 });
-  await isRepeated(cluster, 'payment');
-  await cluster.drive(writeKeys(cluster, `${clientKeyPrefix}first`, 10));
-  await cluster.run(hourMs);
-  assert.equal(await isRepeated(cluster, 'payment'), true);
-  await cluster.drive(writeKeys(cluster, `${clientKeyPrefix}second`, 1));
-  await cluster.run(10 * minuteMs);
-  assert.equal(tableOf(cluster)?.writes.size, 0);
-  assert.ok((await cluster.drive(cluster.node('a').upgradeStatus())).wayBack.generation <= 14);
 });
 
 test('an explicit sessionMs ends every key, also if it has the default value', async () => {
@@ -177,16 +162,6 @@ for (const oldCount of [100, 1_000])
     await assert.rejects(isRepeated(cluster, 'beyond'), { code: 'TOO_MANY_SESSIONS' });
     assert.equal(await isRepeated(cluster, 'burst0'), true);
   });
-
-test("nor do the clients' keys that stay for the sake of a downgrade", async () => {
-  await using cluster = await opened({ sessionsMax: 100, holdGeneration: 14 });
-  await isRepeated(cluster, 'payment');
-  await cluster.drive(writeKeys(cluster, `${clientKeyPrefix}old`, 10));
-  await cluster.run(hourMs);
-  await cluster.drive(writeKeys(cluster, `${clientKeyPrefix}burst`, 50));
-  const beyond = isRepeated(cluster, `${clientKeyPrefix}beyond`);
-  await assert.rejects(beyond, { code: 'TOO_MANY_SESSIONS' });
-});
 
 test('a table stays within twice sessionsMax, also if its old keys are used again', async () => {
   await using cluster = await opened({ sessionsMax: 10 });

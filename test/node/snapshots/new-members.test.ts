@@ -3,12 +3,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { encode } from '../../../src/base/codec.ts';
-import { oldestGeneration } from '../../../src/base/release.ts';
 import type { CommittedEntry, NodeOptions } from '../../../src/index.ts';
 import { membersRecordCodec } from '../../../src/node/shared/formats/earlier-members.ts';
 import { metaKeys } from '../../../src/node/shared/formats/meta.ts';
 import { systemClock } from '../../../src/time/system-clock.ts';
-import { asGeneration } from '../../support/earlier-version.ts';
 import { type NodeCluster, nodeCluster } from '../../support/node-cluster.ts';
 import {
   numberOf,
@@ -229,28 +227,6 @@ for (const restarts of [false, true]) {
     assert.deepEqual(reported, [checkpointIndex, checkpointIndex]);
   });
 }
-
-test('a new member of the last release gets a log that begins there (slow)', async () => {
-  await using cluster = clusterWith({
-    trailingEntries: 30,
-    holdGeneration: oldestGeneration,
-    listeners: { entryReplicated() {} },
-  });
-  const log = await plainLog(cluster);
-  await publish(log, 100, { retry: false });
-  await checkpoint(log);
-  await publish(log, 10, { retry: false });
-  // Such a node asks for no base, like one that listens only later.
-  const transport = asGeneration(oldestGeneration, cluster.network.transport());
-  const d = await cluster.open('d', {
-    join: [cluster.seat('a').endpoint],
-    transport,
-    listeners: {},
-  });
-  await cluster.drive(d.waitForReady({ timeoutMs: 30_000 }));
-  const { firstIndex } = statusOn(log, 'd').log;
-  assert.deepEqual(await numbersFrom(log, 'd', firstIndex), span(100, 110));
-});
 
 test('a node without a replica, or one that is still joining, refuses a hold', async () => {
   await using cluster = clusterWith({});

@@ -6,6 +6,7 @@ import { test } from 'node:test';
 import { firstItemCallsMin } from '../../../src/node-services/calls/handler-calls.ts';
 import { handlersFactor } from '../../../src/services/service/journal.ts';
 import { follow } from '../../support/counters.ts';
+import { earlierRules } from '../../support/earlier-steps.ts';
 import { codeOf } from '../../support/node-cluster.ts';
 import { outbox, stores, texts } from '../../support/outbox.ts';
 
@@ -57,18 +58,22 @@ for (const store of stores)
       assert.deepEqual(await fill(cluster, ['a']), ['a']);
     });
 
-    test(`in ${store}, a stored ${kind} that does not run is guarded once all members can (slow)`, async () => {
-      await using cluster = await outbox({ store, nodes: 3, settings: { holdGeneration: 14 } });
+    test(`in ${store}, a stored ${kind} that does not run is guarded by the leader (slow)`, async (t) => {
+      const rules = earlierRules(t);
+      await using cluster = await outbox({ store, nodes: 3, rules });
       await leave(cluster, options);
       await leave(cluster, { consumer: 'optional', whenFull: 'drop' });
-      const wayBack = async () =>
-        (await cluster.drive(cluster.node('a').upgradeStatus())).wayBack.generation;
-      assert.ok((await wayBack()) <= 14);
-      for (const nodeId of cluster.nodeIds) await cluster.restart(nodeId, { holdGeneration: 15 });
+      const guardStage = () =>
+        cluster.seat('a').layers?.replicas.partitions.get(1)?.versionState?.facts._rules?.guard;
+      await cluster.restart('a');
       await cluster.run(1_000);
-      assert.equal(await wayBack(), 15);
+      assert.equal(guardStage(), undefined);
+      rules.end();
+      for (const nodeId of cluster.nodeIds) await cluster.restart(nodeId);
+      await cluster.run(1_000);
       await cluster.drive(cluster.node('a').checkpoint(1));
-      await cluster.restart('a', { holdGeneration: 15 });
+      await cluster.restart('a');
+      await cluster.until(() => guardStage() === 'applied', 'the replica has its state');
       assert.deepEqual(await fill(cluster), texts(fullCount));
       assert.deepEqual(await unread(cluster, options), texts(fullCount));
       assert.equal((await fill(cluster, texts(30))).length, 30, '"optional" still drops');
@@ -76,8 +81,9 @@ for (const store of stores)
     });
   }
 
-test('a stored consumer that has lost the events of some keys already stops no commands (slow)', async () => {
-  await using cluster = await outbox({ settings: { holdGeneration: 14 } });
+test('a stored consumer that has lost the events of some keys already stops no commands (slow)', async (t) => {
+  const rules = earlierRules(t);
+  await using cluster = await outbox({ rules });
   const handle = (text: string) => assert.ok(text.startsWith('b'));
   const { ended } = cluster.consume(handle, { attempts: 100, onError() {} });
   const code = ended.catch(codeOf);
@@ -88,7 +94,8 @@ test('a stored consumer that has lost the events of some keys already stops no c
   }
   assert.equal(await cluster.drive(code), 'CURSOR_GONE');
   await cluster.close('a');
-  await cluster.open('a', { holdGeneration: 15 });
+  rules.end();
+  await cluster.open('a');
   await cluster.run(500);
   assert.equal(
     (
@@ -238,12 +245,14 @@ test('a loop that needs many calls for its first item passes when it is begun ag
     assert.equal(await cluster.drive(handleFirst().catch(codeOf)), code);
 });
 
-test('a stored hold that has lost events is guarded when it begins anew (slow)', async () => {
-  await using cluster = await outbox({ settings: { holdGeneration: 14 } });
+test('a stored hold that has lost events is guarded when it begins anew (slow)', async (t) => {
+  const rules = earlierRules(t);
+  await using cluster = await outbox({ rules });
   await leave(cluster, { hold: 'report' });
   assert.equal((await fill(cluster)).length, 100);
   await cluster.close('a');
-  await cluster.open('a', { holdGeneration: 15 });
+  rules.end();
+  await cluster.open('a');
   await cluster.run(500);
   await leave(cluster, { hold: 'report', from: 'now' });
   assert.equal((await fill(cluster)).length, fullCount);

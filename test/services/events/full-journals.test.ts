@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { type TestContext, test } from 'node:test';
 import { thresholds } from '../../../src/base/thresholds.ts';
 import { follow } from '../../support/counters.ts';
-import { storeStepsAs, withFirstJournal } from '../../support/earlier-steps.ts';
+import { earlierRules, storeStepsAs, withFirstJournal } from '../../support/earlier-steps.ts';
 import { outbox, stores, texts } from '../../support/outbox.ts';
 
 type Cluster = Awaited<ReturnType<typeof outbox>>;
@@ -102,7 +102,7 @@ test('a consumer is stuck when one event has waited for long, also in a partitio
 async function firstFormatCluster(t: TestContext): Promise<Cluster> {
   const end = storeStepsAs(t, withFirstJournal);
   // The step that guards consumers would convert the journal at once.
-  const cluster = await outbox({ nodes: 3, settings: { holdGeneration: 14 } });
+  const cluster = await outbox({ nodes: 3, rules: earlierRules(t) });
   await leaveConsumer(cluster);
   end();
   for (const nodeId of 'abc') await cluster.restart(nodeId);

@@ -10,6 +10,7 @@ import { keptLength } from '../../../src/services/service/changes.ts';
 import { queryTimedOut } from '../../../src/services/service/query-errors.ts';
 import { sqlite } from '../../../src/sqlite/index.ts';
 import { follow, keys } from '../../support/counters.ts';
+import { withEarlierRules } from '../../support/earlier-steps.ts';
 import { electionMs, type NodeClusterOptions, nodeCluster } from '../../support/node-cluster.ts';
 import { testCluster } from '../../support/seeded-cluster.ts';
 
@@ -144,7 +145,7 @@ test('without keyed, any command may change any answer, and many queries are run
 });
 
 test('without transactions, a change of another key is followed: at once if it is noticed, or else later (slow)', async () => {
-  await using cluster = await opened({ nodes: 1, settings: { holdGeneration: 14 } });
+  await using cluster = await opened({ nodes: 1 }, withEarlierRules(countsOf()));
   const { items } = follow(cluster.on('a').one.live('x'));
   for (const waitMs of [1, 1, watchTimes.distrustMs + 100]) {
     if (items.length > 0) await cluster.drive(cluster.on('a').stray('x'));

@@ -17,7 +17,6 @@ import {
 } from '../../peers/index.ts';
 import { limitsIn } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
-import { askFormerTopics, hasOnlyFormerTopics } from './former-topics.ts';
 import type { ReplicasRequest } from './replica-report.ts';
 import { replicasRequestFields } from './report-codecs.ts';
 import { noReplicas, renewSection, type SectionName, type Sections, sections } from './sections.ts';
@@ -74,7 +73,6 @@ export async function askSections(
   request: ReplicasRequest = noReplicas,
 ): Promise<Partial<Sections>> {
   if (inquiryObstacle(api.peers, peer) !== undefined) return {};
-  if (hasOnlyFormerTopics(api, peer)) return askFormerTopics(api, peer, names, request);
   const limits = limitsIn(api, inquiryTimeoutMs);
   const ask = (asked: readonly string[]): Promise<Answer | undefined> =>
     tryCallPeer(api.peers, peer, {

@@ -27,7 +27,7 @@ import type { ReplicaReport } from './restart.ts';
 
 export interface UpgradeReport {
   readonly version: string;
-  /** Whether the cluster has used sessions or tickets. Only 0.12.0 reads it. */
+  /** Unused, but it has its place on the wire. */
   readonly hasLedger: boolean;
   /** A split or merge has not ended on this node. */
   readonly isChanging: boolean;
@@ -91,7 +91,7 @@ export const upgradeTopic: Topic<number, UpgradeReport, Api> = {
     const unreached = otherMembers(api.peers).filter((id) => !hasContact(api.peers, id));
     return {
       version: releaseVersion,
-      hasLedger: api.peers.releases.hasLedger,
+      hasLedger: false,
       isChanging,
       unreached,
       replicas,

@@ -14,7 +14,7 @@ export interface ReplicaReport extends VoterSets {
   readonly confIndex: LogIndex;
   /** The replica has everything that was committed when it was asked, and can store more. */
   readonly isCurrent: boolean;
-  /** Only 0.12.0 fills and reads this, but it has its place on the wire. */
+  /** Unused, but it has its place on the wire. */
   readonly matched: readonly ReplicaId[] | undefined;
 }
 

@@ -6,7 +6,7 @@ import { list, nothing, whole } from '../../../base/codec.ts';
 import { partitionCountMax } from '../../../cluster/hash-ranges.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { type Topic, tryCallAnyRelease } from '../../peers/index.ts';
+import { type Topic, tryCallPeer } from '../../peers/index.ts';
 import { limitsIn } from '../../shared/index.ts';
 import type { Watch } from '../state/balance.ts';
 import type { Control } from '../state/context.ts';
@@ -29,14 +29,14 @@ export async function partitionsKept(
 ): Promise<Set<PartitionId>> {
   const now = nowElections(control);
   const limits = limitsIn(control, control.settings.electionMs);
-  const call = { topic: leaderTasksTopic, request: undefined, limits, earlierAnswer: [] };
+  const call = { topic: leaderTasksTopic, request: undefined, limits };
   const keptOn = async (nodeId: NodeId): Promise<readonly PartitionId[]> => {
     const { health, diskHealth } = watch.nodes.get(nodeId) ?? {};
     const { led = [], slowElections = 0, isDiskFull } = reports.get(nodeId) ?? {};
     const isSlow = slowElections > 0 || now < (health?.slowUntil ?? now);
     const isDiskBad = isDiskFull || now < (diskHealth?.slowUntil ?? now);
     if (!isSlow || isDiskBad || led.length === 0) return [];
-    const withTasks = await tryCallAnyRelease(control.peers, nodeId, call);
+    const withTasks = await tryCallPeer(control.peers, nodeId, call);
     return led
       .map(({ partitionId }) => partitionId)
       .filter((id) => withTasks?.includes(id) ?? true);

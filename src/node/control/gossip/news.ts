@@ -19,8 +19,9 @@ export interface Versions {
 export interface News extends Versions {
   /** The time of the sender's last synced write, for the few peers that store it. */
   readonly syncedAt: Timestamp | undefined;
-  /** As in `Releases`. */
+  /** Unused, but it has its place on the wire. */
   readonly hasLedger: boolean;
+  /** As in `Releases`. */
   readonly hasServices: boolean;
   /** Members that have new endpoints, and members that have new directories. */
   readonly moves: readonly MemberAddress[];
@@ -67,6 +68,6 @@ export function newsOf(
   control: Control,
   { syncedAt, moves = [], readmissions = [] }: Changes = {},
 ): News {
-  const { hasLedger, hasServices } = control.peers.releases;
-  return { ...versionsOf(control), syncedAt, hasLedger, hasServices, moves, readmissions };
+  const { hasServices } = control.peers.releases;
+  return { ...versionsOf(control), syncedAt, hasLedger: false, hasServices, moves, readmissions };
 }

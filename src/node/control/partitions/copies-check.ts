@@ -6,7 +6,7 @@ import { flag, record, whole } from '../../../base/codec.ts';
 import { partitionRefused } from '../../../cluster/map-commands.ts';
 import type { RangeChange } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import { askPeers, checkEntryFeature, type Topic } from '../../peers/index.ts';
+import { askPeers, type Topic } from '../../peers/index.ts';
 import {
   findForeignEntries,
   partitionOf,
@@ -55,24 +55,22 @@ async function copiesHere(
   };
 }
 
-/** @throws UPGRADE_NEEDED, PARTITION_REFUSED, PARTITION_BUSY; as `findMembers` */
+/** @throws PARTITION_REFUSED, PARTITION_BUSY; as `findMembers` */
 export async function checkCopies(
   operation: Operation,
   { sourceId, targetId }: Pick<RangeChange, 'sourceId' | 'targetId'>,
 ): Promise<void> {
-  const { replicas, peers } = operation.control;
+  const { replicas } = operation.control;
   const mayHaveCopies = (id: PartitionId): boolean =>
     replicas.partitions.get(id)?.versionState?.facts._hasInitialEntries === true;
   if (!mayHaveCopies(sourceId) && !mayHaveCopies(targetId)) return;
   await unchangedCopies(operation, { partitionId: targetId, otherId: sourceId });
   const source = await unchangedCopies(operation, { partitionId: sourceId, otherId: targetId });
-  if (!source.hasOthers) return;
-  if (source.isPlain)
+  if (source.hasOthers && source.isPlain)
     throw partitionRefused(
       sourceId,
       `its copies of the entries of \`initial\` would overwrite those of partition ${targetId}. Version 1 of a machine with \`apply\` keeps these copies, so deploy a version 2 first`,
     );
-  checkEntryFeature(peers, 'ownEntries');
 }
 
 /** @throws PARTITION_REFUSED the partition has a copy that was changed */
@@ -83,7 +81,7 @@ async function unchangedCopies(operation: Operation, request: CopiesRequest): Pr
   const call = { topic: copiesTopic, request, limits: roundTripLimits(operation) };
   let answers = await askPeers(control.peers, [leader], call);
   if (answers.size === 0) answers = await askPeers(control.peers, voters, call);
-  // If no voter knows the call, this node answers. Without a replica it assumes all copies.
+  // If no voter answers, this node does. Without a replica it assumes all copies.
   const [copies = await copiesHere(control, request)] = answers.values();
   if (copies.changedCount === 0) return copies;
   throw partitionRefused(

@@ -7,19 +7,12 @@ import { existingLog, nextMap, partitionBusy } from '../../../cluster/map-comman
 import { checkedLimits, checkedLogName } from '../../../cluster/named-logs.ts';
 import { logEntry, type MapEntry, type PartitionMap } from '../../../cluster/partition-map.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
-import {
-  checkEntryFeature,
-  featureObstacles,
-  nodesOf,
-  poll,
-  type RetryPolicy,
-  retryWhenMisrouted,
-} from '../../peers/index.ts';
+import { nodesOf, type RetryPolicy, retryWhenMisrouted } from '../../peers/index.ts';
 import type { CreatePartitionOptions, PartitionChange, WaitOptions } from '../../shared/index.ts';
 import { checkedOptions, limitsOf } from '../../shared/index.ts';
 import { checkedPlacement, firstReplicas, tryAddLatecomers } from '../balance/replica-placement.ts';
 import { awaitMapChange, commitMap, refreshMap } from '../map/map-commands.ts';
-import { checkedPlan, checksOf, type Operation } from '../operation.ts';
+import { checkedPlan, checksOf } from '../operation.ts';
 import type { Control } from '../state/context.ts';
 import { changeMsMax, infoOf } from './partition-info.ts';
 
@@ -59,7 +52,6 @@ export async function createLog(
   await refreshMap(control, checks.limits);
   const existing = existingLog(control.cluster.map, wanted);
   if (existing !== undefined) return changeOf(control, control.cluster.map, existing);
-  await awaitReleases(checks);
   const replicas = await firstReplicas(checks, wanted.placement);
   const command = { kind: 'createLog', ...wanted, ...replicas } as const;
   const plannedMap = nextMap(control.cluster.map, command, control.cluster.roster);
@@ -72,14 +64,6 @@ export async function createLog(
   if (entry === undefined) throw partitionBusy(0, `the log "${log.name}" has just been removed`);
   await tryAddLatecomers(control, entry.partitionId, limits.signal);
   return changeOf(control, map, entry);
-}
-
-/** @throws UPGRADE_NEEDED */
-async function awaitReleases({ control: { peers }, limits }: Operation): Promise<void> {
-  const isKnown = (): boolean =>
-    featureObstacles(peers, 'namedLogs').every(({ reason }) => reason !== 'unheard');
-  await poll(peers, limits, isKnown);
-  checkEntryFeature(peers, 'namedLogs');
 }
 
 function changeOf(

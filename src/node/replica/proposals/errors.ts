@@ -3,10 +3,9 @@
 
 import { invalidArgument, KommanderError } from '../../../base/errors.ts';
 import { messageOf } from '../../../base/thrown.ts';
-import type { NodeId } from '../../../ports/transport.ts';
 import { membersOf } from '../../../raft/membership.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { isAwaitedFounder, nodesOf } from '../../peers/index.ts';
+import { nodesOf } from '../../peers/index.ts';
 import { noLeader } from '../leadership/errors.ts';
 import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
@@ -52,21 +51,9 @@ export function diskFull(replicas: Replicas, partition: Partition): KommanderErr
 /** The write never left the queue, so it has not been written. */
 export function proposalNotAccepted(replicas: Replicas, partition: Partition): KommanderError {
   if (leaderNode(replicas, partition) === undefined) return noLeaderForWrite(replicas, partition);
-  const { peers } = replicas;
-  const founder = [...peers.replicaIds.keys()].find((nodeId) => isAwaitedFounder(peers, nodeId));
-  if (founder !== undefined && partition.versionState?.facts._rules?.transact === 'lacking')
-    return founderUnheard(partition, founder);
   return new KommanderError(
     `the leader of partition ${partition.id} could not accept the write in time (its disk or a quorum is slow); nothing was written, try again`,
     { code: 'PROPOSAL_DROPPED', details: { partitionId: partition.id } },
-  );
-}
-
-/** The leader cannot tell whether its commands may be transactions. */
-export function founderUnheard({ id: partitionId }: Partition, founder: NodeId): KommanderError {
-  return new KommanderError(
-    `"${founder}" has not been heard since the cluster was formed, and partition ${partitionId} runs no command before it knows the releases of all first members; nothing was written. Start that node, or remove it`,
-    { code: 'PROPOSAL_DROPPED', details: { partitionId } },
   );
 }
 

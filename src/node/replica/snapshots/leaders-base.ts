@@ -7,7 +7,7 @@ import { extensible, whole } from '../../../base/codec.ts';
 import type { NodeId } from '../../../ports/transport.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { InstallSnapshot, LogIndex } from '../../../raft/types.ts';
-import { featureObstacles, type Topic, tryCallPeer } from '../../peers/index.ts';
+import { type Topic, tryCallPeer } from '../../peers/index.ts';
 import {
   encodeNumber,
   isNodeStopped,
@@ -37,18 +37,6 @@ function followsCheckpoints({ settings, events }: Replicas, partition: Partition
   return events.hasHadRestoreListener || events.has('entryReplicated');
 }
 
-/** Members of the last release know no snapshot but the base. */
-function earlierReleases({ peers }: Replicas): NodeId[] {
-  return featureObstacles(peers, 'namedLogs').flatMap(({ nodeId, reason }) =>
-    reason === 'earlierRelease' ? nodeId : [],
-  );
-}
-
-/** Whether the leader must send its base, because the receiver may not know to ask for it. */
-export function mustSendBase(replicas: Replicas, partition: Partition): boolean {
-  return followsCheckpoints(replicas, partition) && earlierReleases(replicas).length > 0;
-}
-
 /**
  * Whether the announced snapshot must wait for the leader's answer. Without one, the next
  * announcement asks again.
@@ -64,7 +52,6 @@ export function awaitsLeadersBase(
   // A slow member has a state of its own, which lacks all entries that it can still get.
   if (raft.log.commitIndex > 0 || !followsCheckpoints(replicas, partition)) return false;
   if (snapshots.leadersBase?.snapshotIndex === snapshotIndex) return false;
-  if (earlierReleases(replicas).includes(from)) return false;
   const call = { topic: baseTopic, request: partition.id, limits: limitsIn(replicas) };
   tryCallPeer(replicas.peers, from, call)
     .then((base) => {

@@ -15,7 +15,6 @@ import { stopPartition } from '../failure.ts';
 import type { Replicas } from '../state/context.ts';
 import { type Partition, snapshotOf } from '../state/partition.ts';
 import { membersAt } from './earlier-members.ts';
-import { mustSendBase } from './leaders-base.ts';
 
 const searchedPageBytes = 1_048_576;
 
@@ -23,7 +22,6 @@ const searchedPageBytes = 1_048_576;
 export function logStartSnapshot(replicas: Replicas, partition: Partition): Snapshot | undefined {
   const { raft, retention, snapshots, gaps } = partition;
   const { compactedIndex } = raft.log;
-  if (mustSendBase(replicas, partition)) return snapshots.latest;
   if (retention.membersKnownIndex > compactedIndex && retention.membersSearch !== 'done') {
     if (retention.membersSearch === undefined) void searchForChanges(replicas, partition);
     return undefined;

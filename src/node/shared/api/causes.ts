@@ -42,7 +42,6 @@ export const findingCauses = [
   'replica-lagging',
   // Problems that do not stop any write yet.
   'entries-missed',
-  'machine-shared',
   'rows-stranded',
   'sessions-filling',
   'backup-behind',
@@ -69,7 +68,6 @@ export const findingCauses = [
   'service-absent',
   'index-missing',
   'version-held-back',
-  'edit-not-frozen',
   'state-lacks-fields',
   'registry-failing',
   'host-shared',

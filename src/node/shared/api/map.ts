@@ -91,7 +91,6 @@ export interface PartitionMethods {
    *
    * @throws INVALID_OPTION `name` or `keep` is not valid
    * @throws PARTITION_REFUSED the name exists with another `keep`; use `setRetention`
-   * @throws UPGRADE_NEEDED a member has an earlier release, or `holdGeneration`
    */
   createPartition(options?: CreatePartitionOptions): Promise<PartitionChange>;
   /** The id of the named log, by the newest map that this node knows; undefined if it has none. */

@@ -381,8 +381,8 @@ export interface KommanderNode
   /**
    * Changes the voters and learners of a partition in one step of joint consensus, and resolves
    * when only the new voters decide and this node has applied the change. It needs a replica here.
+   * `setMembers` with the option `partitions` is simpler, and works on any node.
    *
-   * @deprecated Use `setMembers` with the option `partitions`.
    * @throws INVALID_ARGUMENT, UNKNOWN_NODE nothing was changed; correct the call
    * @throws NOT_LEADER, NO_LEADER, NO_REPLICA, MEMBERSHIP_REFUSED, DISK_FULL, QUEUE_FULL,
    *   PROPOSAL_DROPPED, PROPOSAL_LOST nothing was changed; retry

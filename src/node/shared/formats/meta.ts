@@ -70,8 +70,6 @@ export const metaKeys = {
   initialFields: 'initial-fields',
   /** How old the entries of the session tables are (`sessions/ages.ts`). */
   sessionAges: 'session-ages',
-  /** Present once a log of this node has had the entry `expireOwn` (`peers/releases.ts`). */
-  ownExpiry: 'own-expiry',
   /** The entries that an operator has decided to skip (`skips.ts`). */
   skips: 'skips',
   /** The entries at which replicas have stopped (`skips.ts`). */

@@ -7,13 +7,13 @@ import { invalidArgument } from '../../../base/errors.ts';
 import { leaseIdLength, leaseTtls } from '../../../client/protocol/lifetimes.ts';
 import type { HttpContext } from '../../../http/group.ts';
 import { type HttpAnswer, jsonAnswer, parseInteger, parseQuery } from '../../../net/index.ts';
-import { leaseNotFound, releaseKeys } from '../leases/calls.ts';
+import { leaseNotFound, readLease, releaseKeys } from '../leases/calls.ts';
 import type { LeaseCommand } from '../store/extended-command.ts';
 import { visitRanges } from '../store/key-partitions.ts';
 import type { LeaseResult } from '../store/machine.ts';
 import { requestCodec } from '../store/requests.ts';
 import type { LeaseState } from '../store/stored-value.ts';
-import { acceptsExtendedCommands, findLease, writeExtended } from './extended-writes.ts';
+import { acceptsExtendedCommands, writeExtended } from './extended-writes.ts';
 import { parseLeaseId } from './parameters.ts';
 import type { ServedKeys } from './state.ts';
 
@@ -37,7 +37,7 @@ export async function renewLease(store: ServedKeys, context: HttpContext): Promi
 
 export async function getLease(store: ServedKeys, context: HttpContext): Promise<HttpAnswer> {
   const lease = leaseIn(context);
-  const state = await findLease(store.node, lease, { signal: context.signal });
+  const state = await readLease(store.node, lease, { signal: context.signal });
   return answerOf(store, lease, state);
 }
 

@@ -2,7 +2,6 @@
 // receiver misses every entry before it, and applies every change of the members after it.
 
 import { partOf } from '../../../base/parts.ts';
-import { mustSendBase } from '../../../node/replica/snapshots/leaders-base.ts';
 import type { PartitionId } from '../../../ports/wal.ts';
 import type { ConfState, LogIndex, Snapshot } from '../../../raft/types.ts';
 import { partitionRecord } from '../records/safety.ts';
@@ -35,9 +34,9 @@ export function checkLogStart(
   { index, confState }: Snapshot,
 ): void {
   const partition = layers?.replicas.partitions.get(partitionId);
-  if (layers === undefined || partition === undefined || partition.machine !== undefined) return;
+  if (partition === undefined || partition.machine !== undefined) return;
   const { compactedIndex } = partition.raft.log;
-  if (index > compactedIndex && !mustSendBase(layers.replicas, partition))
+  if (index > compactedIndex)
     world.violation ??= new ViolationError(
       'A new member of a partition without a machine gets every entry that the leader has',
       `${host.nodeId} sends a snapshot at ${index}, and its log begins after ${compactedIndex}`,

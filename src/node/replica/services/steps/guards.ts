@@ -12,7 +12,7 @@ import type { RangeStep } from '../../../../cluster/map-format.ts';
 import { membersRefused } from '../../../../cluster/member-plan.ts';
 import type { NodeId } from '../../../../ports/transport.ts';
 import type { PartitionId } from '../../../../ports/wal.ts';
-import { callPeer, checkEntryFeature, poll } from '../../../peers/index.ts';
+import { callPeer, poll } from '../../../peers/index.ts';
 import type { WaitLimits } from '../../../shared/index.ts';
 import { findForeignEntries, rangeInMap } from '../../ranges/foreign-entries.ts';
 import { lackText, planSwitch, type Survey } from '../../service-versions/switch-plan.ts';
@@ -128,9 +128,9 @@ export async function checkMergeVersions(
 /**
  * Called by the leader that is to append a `seal` or `merge`. A target that has applied `confine`
  * keeps its own entries whatever the source has. So a merge that needs this gives its target that
- * step, or waits until it can. That covers merges that have begun without a check.
+ * step. That covers merges that have begun without a check.
  *
- * @throws PARTITION_BUSY, UPGRADE_NEEDED; as `submitStep`
+ * @throws PARTITION_BUSY; as `submitStep`
  */
 export async function protectFromCopies(replicas: Replicas, step: RangeStep): Promise<void> {
   const [source, target] = [step.sourceId, step.targetId].map((id) => replicas.partitions.get(id));
@@ -143,15 +143,13 @@ export async function protectFromCopies(replicas: Replicas, step: RangeStep): Pr
   const changed = step.kind === 'seal' ? source : target;
   if (changed.versionState?.facts.version === 0)
     throw partitionBusy(changed.id, 'it has not got its initial state yet');
-  if (step.kind === 'merge' && to._rules?.confine === 'applied') return;
+  if (step.kind === 'seal' || to._rules?.confine === 'applied') return;
   const range = rangeInMap(replicas, target.id);
   const { entries } = await findForeignEntries(replicas, source);
   // The merge migrates the side with the earlier version, which may give it copies.
   const isMigrating = from.version !== to.version && from.version > 0 && to.version > 0;
   if (!isSourceConfined && !isMigrating && !entries.some(({ key }) => range?.has(key))) return;
-  // Writes to the source wait from its seal on, so it is better to wait before that.
-  if (step.kind === 'seal') checkEntryFeature(replicas.peers, 'ownEntries');
-  else await submitConfine(replicas, target, await findForeignEntries(replicas, target), []);
+  await submitConfine(replicas, target, await findForeignEntries(replicas, target), []);
 }
 
 function falseIfUnavailable(error: unknown): false {

@@ -1,17 +1,10 @@
 // Leaves a partition of a service only those entries of `initial` that are in its range. Its leader
 // appends the step `confine`, which either begins the partition or lists the copies to drop
-// (`services/memory/initial-entries.ts`). A partition without foreign entries gets no step, because
-// the step rules out a downgrade.
+// (`services/memory/initial-entries.ts`). A partition without foreign entries gets no step.
 
 import { isKommanderError } from '../../../../base/errors.ts';
 import { partitionBusy } from '../../../../cluster/map-commands.ts';
 import { copiesMax, type InitialCopy } from '../../../../ports/service-steps.ts';
-import {
-  checkEntryFeature,
-  featureObstacles,
-  isAwaitedFounder,
-  isFeatureAvailable,
-} from '../../../peers/index.ts';
 import { type ForeignEntries, findForeignEntries } from '../../ranges/foreign-entries.ts';
 import type { Replicas } from '../../state/context.ts';
 import type { Partition } from '../../state/partition.ts';
@@ -20,17 +13,13 @@ import { mayAppendSteps, newSecret, noteStepFailed, submitStep } from './steps.t
 /**
  * Gives a partition its first version, if that has entries outside the partition's range.
  * @returns false if the partition must begin in the usual way
- * @throws PARTITION_BUSY, UPGRADE_NEEDED; as `submitStep`
+ * @throws PARTITION_BUSY; as `submitStep`
  */
 export async function tryBeginConfined(
   replicas: Replicas,
   partition: Partition,
   version: number,
 ): Promise<boolean> {
-  const { peers } = replicas;
-  // The members of a new cluster are about to be heard, and are waited for.
-  const obstacles = featureObstacles(peers, 'ownEntries');
-  if (!obstacles.every(({ nodeId }) => isAwaitedFounder(peers, nodeId))) return false;
   const found = await findForeignEntries(replicas, partition, version);
   if (found.entries.length === 0) return false;
   await submitConfine(replicas, partition, found, []);
@@ -44,10 +33,6 @@ export function mayHaveCopies({ versionState, keyRange }: Partition): boolean {
   const { withoutCopies: last } = versionState;
   const isDone = last?.version === version && last.rangeVersion === keyRange.applied.version;
   return version > 0 && !isPlain && !isDone;
-}
-
-export function isDropDue({ peers }: Replicas, partition: Partition): boolean {
-  return mayHaveCopies(partition) && isFeatureAvailable(peers, 'ownEntries');
 }
 
 /** Never rejects, so that the partition's timers do not wait for it. */
@@ -89,14 +74,13 @@ function findInTurn(replicas: Replicas, partition: Partition): Promise<ForeignEn
   return finding;
 }
 
-/** @throws PARTITION_BUSY, UPGRADE_NEEDED; as `submitStep` */
+/** @throws PARTITION_BUSY; as `submitStep` */
 export async function submitConfine(
   replicas: Replicas,
   partition: Partition,
   { range, version, rangeVersion }: ForeignEntries,
   listed: readonly InitialCopy[],
 ): Promise<void> {
-  checkEntryFeature(replicas.peers, 'ownEntries');
   if (range === undefined || partition.keyRange.applied.version !== rangeVersion)
     throw partitionBusy(partition.id, 'its range is changing');
   const { fromHash, endHash } = range;

@@ -4,17 +4,12 @@
 // - The limit says how much memory one SQL statement of a command may hold, so that all replicas
 //   fail the same commands (`sqlite/statement-memory.ts`). The leader takes it from its own heap.
 //   It ends with the term, because the next leader may have another heap.
-// - `transact` makes commands transactions and brings the secret of their random numbers, once the
-//   cluster's generation allows that. A new partition begins with it (`version-switch.ts`).
+// - `transact` makes commands transactions and brings the secret of their random numbers. A new
+//   partition begins with it (`version-switch.ts`).
 
 import { type LeaderStep, statementLimitStep } from '../../../../ports/service-steps.ts';
-import { founderUnheard } from '../../proposals/errors.ts';
 import { isAtVersion } from '../../range-versions.ts';
-import {
-  type CommandWait,
-  commandWaitOf,
-  runsCommands,
-} from '../../service-versions/own-version.ts';
+import { commandWaitOf, runsCommands } from '../../service-versions/own-version.ts';
 import type { Replicas } from '../../state/context.ts';
 import type { Partition } from '../../state/partition.ts';
 import type { Proposal } from '../../state/proposals.ts';
@@ -70,7 +65,7 @@ function dueLimitOf(replicas: Replicas, partition: Partition): number | undefine
  * @returns whether it has tried
  */
 export function trySubmitTransact(replicas: Replicas, partition: Partition): boolean {
-  if (commandWaitOf(replicas, partition) !== 'step') return false;
+  if (commandWaitOf(partition) !== 'step') return false;
   const { versionState, keyRange, proposals } = partition;
   const [first] = proposals.queue;
   if (versionState === undefined || first === undefined || !runsCommands(first)) return false;
@@ -81,19 +76,4 @@ export function trySubmitTransact(replicas: Replicas, partition: Partition): boo
     noteStepFailed(replicas, partition, error),
   );
   return true;
-}
-
-/**
- * A founder is normally heard within a moment. After an election timeout of silence, commands are
- * refused, because its removal would otherwise wait behind them.
- * @throws PROPOSAL_DROPPED
- */
-export function checkWait(
-  { peers, settings }: Replicas,
-  partition: Partition,
-  wait: CommandWait,
-): void {
-  if (typeof wait === 'string') return;
-  const { silentTicks = 0 } = peers.table.get(wait.founder) ?? {};
-  if (silentTicks >= settings.electionTicks) throw founderUnheard(partition, wait.founder);
 }

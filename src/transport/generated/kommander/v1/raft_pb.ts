@@ -1112,7 +1112,7 @@ export type Genesis = Message<"kommander.v1.Genesis"> & {
   holdGeneration?: bigint | undefined;
 
   /**
-   * The sender knows that the cluster has used sessions or tickets.
+   * No longer sent or read.
    *
    * @generated from field: optional bool has_ledger = 13;
    */

@@ -1,10 +1,10 @@
-// The bytes of reports, as release 0.12.0 sends and reads them.
+// The bytes of reports, which nodes of different releases exchange.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { sampleNodeReport, sampleReplicaReport } from '../../../../test/support/sample-reports.ts';
 import { decode, encode } from '../../../base/codec.ts';
-import { formerTopics } from './former-topics.ts';
+import { sections } from './sections.ts';
 
 test('reports keep their format', () => {
   const node =
@@ -13,18 +13,12 @@ test('reports keep their format', () => {
     '01010161030201016101016101016201016305040301060708090101620a0b010c0d0004686f6c6401016b010145016d';
   const stranded = [{ partitionId: 2, machine: 'm', index: 9, tables: [{ table: 't', count: 3 }] }];
   const cases = [
-    [formerTopics.node, node, sampleNodeReport],
-    [formerTopics.replicas, replicas, [sampleReplicaReport]],
-    [formerTopics.stranded, '0a000102016d0901017403', stranded],
+    [sections.node, node, sampleNodeReport],
+    [sections.replicas, replicas, [sampleReplicaReport]],
+    [sections.stranded, '0102016d0901017403', stranded],
   ] as const;
-  for (const [topic, hex, report] of cases) {
-    const codec = topic?.response ?? assert.fail('the topic is there');
+  for (const [{ codec }, hex, report] of cases) {
     assert.deepEqual(decode<unknown>(codec, Buffer.from(hex, 'hex')), report);
     assert.equal(Buffer.from(encode<unknown>(codec, report)).toString('hex'), hex);
   }
-});
-
-test('the partitions that only 0.12.0 lists before the stranded rows are passed over', () => {
-  const codec = formerTopics.stranded?.response ?? assert.fail('the topic is there');
-  assert.deepEqual(decode(codec, Buffer.from('0402010200', 'hex')), []);
 });
