@@ -1,5 +1,5 @@
 // Nodes of the last release and of today keep equal journals side by side, although a consumer
-// fails and the journal is full. Consumers are guarded by default once the last node is upgraded.
+// fails and the journal is full.
 // Slow: it loads a second release.
 
 import assert from 'node:assert/strict';
@@ -99,17 +99,12 @@ async function upgrade(t: TestContext, files: string, store: Store): Promise<voi
     return node;
   }
   const [node] = await Promise.all([start('a', present), start('b', released)]);
-  const wayBack = async (): Promise<number> => (await node.upgradeStatus()).wayBack.generation;
   await node.service(present.service).say('first', wait);
   const partitionId = node.partitionOf('', present.service);
   for (const leader of ['a', 'b']) {
     await node.transferLeadership(partitionId, leader, wait);
     assert.equal(await isOvertaken(node, present, `led-by-${leader}`), false);
   }
-  assert.equal(await wayBack(), 14);
-
-  await start('b', present);
-  await until('the consumers are guarded', async () => (await wayBack()) === 15);
 }
 
 test('nodes of the last release and of today keep equal journals (slow)', async (t) => {

@@ -1,4 +1,4 @@
-// This build understands what a node of 0.12.0 said in protocol 2, byte for byte as it was
+// This build understands what a node of the last release said in protocol 2, byte for byte as it was
 // recorded, and answers with the same bytes.
 
 import assert from 'node:assert/strict';

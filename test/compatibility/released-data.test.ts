@@ -9,7 +9,7 @@ import { assertArchiveWhole, checks, fixtures, gateNames } from './upgrades/arch
 import { releases } from './upgrades/releases.ts';
 
 /** The archives that every run of the tests opens: one of the first release, one of the last. */
-const quickNames = ['98b10a7/segment', 'ea72d37/library-sqlite'];
+const quickNames = ['98b10a7/segment', '71826d5/library-sqlite'];
 
 test('every release has an archive, every archive a check, and the last release a quick one', () => {
   assert.deepEqual(

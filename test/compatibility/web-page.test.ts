@@ -13,7 +13,7 @@ import { openBrowser, skipWithoutBrowser as skip } from '../support/browser.ts';
 import { openProcesses } from '../support/node-process.ts';
 import { root } from '../support/pages.ts';
 import { temporaryDirectory } from '../support/temporary-directory.ts';
-import { checkOut } from './upgrades/releases.ts';
+import { checkOut, lastRelease } from './upgrades/releases.ts';
 
 const token = 'the-token-of-the-page-0123456789';
 const hourMs = 3_600_000;
@@ -35,7 +35,7 @@ const page = `
     return counts;
   };`;
 
-for (const commit of ['ea72d37', undefined]) {
+for (const commit of [lastRelease, undefined]) {
   test(`a page of another origin writes to nodes of ${commit ?? 'today'}`, { skip }, async (t) => {
     const browser = await openBrowser();
     t.after(() => browser.close());

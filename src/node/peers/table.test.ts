@@ -2,12 +2,18 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { oldestGeneration } from '../../base/release.ts';
 import { takesCalls } from './calls.ts';
 import { noteDisconnected, tryNoteConnected } from './contact.ts';
 import { connectedIds, newPeer, type Peer } from './table.ts';
 
 test('a peer takes calls while it is connected with its admitted directory, unless it is unheard or too old', () => {
-  const gossipedVersions = { generation: 14, holdGeneration: 14, rosterVersion: 0, mapVersion: 0 };
+  const gossipedVersions = {
+    generation: oldestGeneration,
+    holdGeneration: oldestGeneration,
+    rosterVersion: 0,
+    mapVersion: 0,
+  };
   const takes = (facts: Partial<Peer>): boolean =>
     takesCalls(
       {
@@ -19,7 +25,9 @@ test('a peer takes calls while it is connected with its admitted directory, unle
   assert.ok(!takes({ isConnected: false }));
   assert.ok(!takes({ unknownDirectory: { nonce: 'other', isEmpty: true } }));
   assert.ok(!takes({ gossipedVersions: undefined }));
-  assert.ok(!takes({ gossipedVersions: { ...gossipedVersions, generation: 13 } }));
+  assert.ok(
+    !takes({ gossipedVersions: { ...gossipedVersions, generation: oldestGeneration - 1 } }),
+  );
 });
 
 test('connected peers come in the order of their connections, and a stranger never', () => {

@@ -11,6 +11,7 @@ import { must } from '../../../src/base/assert.ts';
 import { temporaryDirectory } from '../../support/temporary-directory.ts';
 import { releases } from './releases.ts';
 import { assertBuildsWhole } from './stored-builds.ts';
+import { assertFirstVersionsWhole } from './stored-first-versions.ts';
 import { assertGapsWhole } from './stored-gaps.ts';
 import { assertImagesWhole } from './stored-images.ts';
 import { assertIndexesWhole } from './stored-indexes.ts';
@@ -18,6 +19,7 @@ import { assertLeasesWhole } from './stored-leases.ts';
 import { assertLibraryWhole } from './stored-library.ts';
 import { assertLogsWhole } from './stored-logs.ts';
 import { assertManagedStoresWhole } from './stored-managed-stores.ts';
+import { assertNamedLogsWhole } from './stored-named-logs.ts';
 import { assertOwnStoresWhole } from './stored-own-stores.ts';
 import { assertPostingsWhole } from './stored-postings.ts';
 import { assertSalesWhole } from './stored-sales.ts';
@@ -28,6 +30,7 @@ import { assertStandbysWhole } from './stored-standbys.ts';
 import { assertSweepsWhole } from './stored-sweeps.ts';
 import { assertTimerOrderWhole } from './stored-timer-order.ts';
 import { assertTimersWhole } from './stored-timers.ts';
+import { assertTransactionsWhole } from './stored-transactions.ts';
 
 export const fixtures: string = join(import.meta.dirname, '../../fixtures/releases');
 
@@ -76,6 +79,12 @@ export const checks: Readonly<
   'f83039b/log-sqlite': assertSessionsWhole,
   'ea72d37/library-segment': assertSweepsWhole,
   'ea72d37/library-sqlite': assertSweepsWhole,
+  '71826d5/first-segment': assertFirstVersionsWhole,
+  '71826d5/library-segment': assertTransactionsWhole,
+  '71826d5/library-sqlite': assertTransactionsWhole,
+  '71826d5/log-rocksdb': assertNamedLogsWhole,
+  '71826d5/log-segment': assertNamedLogsWhole,
+  '71826d5/log-sqlite': assertNamedLogsWhole,
 };
 
 const olderCommits = [...releases.keys()].slice(1, -2);

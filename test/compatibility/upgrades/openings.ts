@@ -52,7 +52,7 @@ export function openerOf(
   const network = memoryNetwork();
   const timing = { clock, tickMs: 20, electionTicks: 50, proposalTimeoutMs: patient.timeoutMs };
   return async (nodeId, options) => {
-    const data = join(directory, nodeId);
+    const data = options.data ?? join(directory, nodeId);
     const parts = { wal: durableWal({ path: data }), transport: network.transport() };
     const node = await openNode({ data, nodeId, ...options, ...parts, ...timing, logger() {} });
     t.after(() => node.close());

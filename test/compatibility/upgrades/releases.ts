@@ -21,6 +21,7 @@ export const releases: ReadonlyMap<string, number> = new Map([
   ['91011f5', 13], // 0.10.0
   ['f83039b', 13], // 0.11.0
   ['ea72d37', 14], // 0.12.0
+  ['71826d5', 15], // 0.13.0
 ]);
 
 /** The commit of the release whose nodes work beside the present ones. */

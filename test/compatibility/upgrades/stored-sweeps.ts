@@ -135,7 +135,7 @@ const inSqlite = (name: string) => ({
 
 const letters = defineMachine(inMemory('letters'));
 const parcels = defineMachine(inSqlite('parcels')) as unknown as typeof letters;
-const posting = { letters, parcels };
+export const posting = { letters, parcels };
 
 /** Each partition has copied its rows under other keys, most of which it does not own. */
 const stranding = {

@@ -111,7 +111,7 @@ const films = defineMachine({
   ),
 });
 
-const notes = defineMachine({
+export const notes = defineMachine({
   name: 'notes',
   initial: (): { words: string[] } => ({ words: [] }),
   commands: { add: ({ words }, word: string) => words.push(word) },

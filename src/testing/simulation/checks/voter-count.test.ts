@@ -3,6 +3,7 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { ownGeneration } from '../../../base/release.ts';
 import type { Layers } from '../../../node/layers.ts';
 import { type ConfState, Role } from '../../../raft/types.ts';
 import type { World } from '../world.ts';
@@ -23,7 +24,7 @@ const votersOf = (...voters: number[]): ConfState => ({
 /** `a` leads partition 0, and `c` votes in partition 1. */
 function stage(phase = 'joiningAsVoter') {
   const time = { nowMs: 100_000, monotonicMs: () => time.nowMs };
-  const peer = { isConnected: true, gossipedVersions: { generation: 15 } };
+  const peer = { isConnected: true, gossipedVersions: { generation: ownGeneration } };
   const raft = { role: Role.leader as Role };
   const calls = new Map<number, object>();
   const layers = {
