@@ -1,5 +1,5 @@
-// This build understands what a node of the last release said in protocol 2, byte for byte as it was
-// recorded, and answers with the same bytes.
+// This build understands what a node of the last release said in protocol 2, byte for byte as it
+// was recorded, and answers with the same bytes.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';

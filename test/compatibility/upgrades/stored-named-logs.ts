@@ -68,7 +68,7 @@ function knows(node: KommanderNode, { name, partitionId, keep }: Log): boolean {
   return listed?.name === name && listed.keep?.bytes === keep.bytes && listed.keep?.ms === keep.ms;
 }
 
-/** The replica has the end of what was written, without a gap, and all that is within the limits. */
+/** The replica has the end of what was written, without a gap, and all within the limits. */
 async function assertKept(node: KommanderNode, { partitionId, keep, entries }: Log): Promise<void> {
   const found: Written[] = [];
   const signal = AbortSignal.timeout(patient.timeoutMs);
