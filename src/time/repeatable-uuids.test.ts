@@ -1,3 +1,5 @@
+// The UUIDs that follow from a seed, and the functions that they stand in for.
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isUuidFunction, repeatableUuid } from './repeatable-uuids.ts';

@@ -47,7 +47,7 @@ export function openerOf(
   t: TestContext,
   directory: string,
   wallMs: number,
-): (nodeId: string, options: Partial<NodeOptions>) => Promise<KommanderNode> {
+): (nodeId: string, options: Partial<NodeOptions> & { data?: string }) => Promise<KommanderNode> {
   const clock = { ...systemClock, wallMs: wallFrom(wallMs) };
   const network = memoryNetwork();
   const timing = { clock, tickMs: 20, electionTicks: 50, proposalTimeoutMs: patient.timeoutMs };
