@@ -104,6 +104,8 @@ async function upgrade(t: TestContext, files: string, store: Store): Promise<voi
   for (const leader of ['a', 'b']) {
     await node.transferLeadership(partitionId, leader, wait);
     assert.equal(await isOvertaken(node, present, `led-by-${leader}`), false);
+    // It would have the next round's commands refused.
+    await node.removeConsumer(present.service, `led-by-${leader}`, wait);
   }
 }
 

@@ -79,7 +79,7 @@ test('workflows and queues run beside the last release, and after its upgrade (s
     await deploy();
   }
   const last = queue.work(() => new Promise(() => {}), { concurrency: 3, attempts: 100 });
-  await until('the stalled jobs have switched the recipes', () => versions().join() === '4,6');
+  await until('the stalled jobs have switched the recipes', () => versions().join() === '4,7');
   await last.stop({ timeoutMs: 1 });
   for (const id of node.partitionIds().slice(1))
     assert.equal((await node.verify(id, wait)).outcome, 'equal');
@@ -100,9 +100,8 @@ test('workflows and queues run beside the last release, and after its upgrade (s
     await until('starts are accepted', async () => !(await isRefused()));
   }
 
-  assert.equal(versions().join(), '4,6');
+  assert.equal(versions().join(), '4,7');
   await start('b', present);
-  await until('the upgrade has switched the workflows', () => versions().join() === '4,7');
   assert.equal(await flows.run(idle, undefined, wait), 1);
   await flows.close({ timeoutMs: 0 });
   await node.close();
