@@ -5,10 +5,12 @@
 //
 // This file has the parts that builds (`builds/`) and numbered versions (`earlier/`) share.
 
+import { isDeepStrictEqual } from 'node:util';
 import { isObject } from '../base/plain-object.ts';
 import { copyOf } from '../services/data/copy.ts';
 import type { AnyDefinition } from '../services/definition.ts';
 import { defineMachine } from '../services/machine.ts';
+import { twiceInDryRun } from '../services/service/command-sources.ts';
 import { storageOf } from '../services/service/store.ts';
 import { type AbsentField, absentFields } from '../services/state/absent-fields.ts';
 
@@ -70,11 +72,16 @@ export function addingFields(
   if (added().length === 0 || typeof writtenMigrate === 'string') return writtenMigrate;
   return (earlier) => {
     const state = writtenMigrate?.(earlier) ?? earlier;
-    for (const { path, value } of added()) {
+    const [fields, again] = twiceInDryRun(added);
+    for (const [at, { path, value }] of fields.entries()) {
       let holder: unknown = state;
       for (const name of path.slice(0, -1)) holder = isObject(holder) && Reflect.get(holder, name);
       const name = path.at(-1) as string;
       if (!isObject(holder) || name in holder) continue;
+      if (again !== undefined && !isDeepStrictEqual(value, again[at]?.value))
+        throw new TypeError(
+          `initial gives its new field ${path.join('.')} another value at each call, so each replica would get its own. For a random value, call crypto.randomUUID(), or pass the value to a command`,
+        );
       // `initial` may return objects that all partitions would share, so the value is copied. A
       // state with its own codec may not be plain data, and so cannot be copied.
       Reflect.set(holder, name, stateCodec === undefined ? copyOf(value) : value);

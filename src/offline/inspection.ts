@@ -205,6 +205,7 @@ function serviceText(step: LeaderStep): string {
   if (step.kind === 'orderFailedTimers') return 'keep failed timers in order from now on';
   if (step.kind === 'keepFailedTimers') return 'keep failed timers from now on';
   if (step.kind === 'guard') return 'keep the events of consumers from now on';
+  if (step.kind === 'check') return 'check what commands store and show from now on';
   if (step.kind === 'transact') return 'run commands as transactions from now on';
   if (step.kind === 'confine')
     return `run version ${step.version} with only its own entries of initial, and drop ${step.copies.length} copies`;

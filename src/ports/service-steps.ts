@@ -8,6 +8,7 @@ import {
   choice,
   decode,
   list,
+  optional,
   record,
   text,
   variant,
@@ -122,7 +123,7 @@ export type MigrationKind = 'none' | 'concurrent' | 'blocking';
 export type DueKind = 'guard' | 'journal' | 'sweep' | 'fire';
 
 /** A step that changes, for good, the rules by which a service applies later entries. */
-type RuleKind = 'journal' | 'orderFailedTimers' | 'guard' | 'confine' | 'transact';
+type RuleKind = 'journal' | 'orderFailedTimers' | 'guard' | 'confine' | 'transact' | 'check';
 
 /**
  * `lacking`: the leader appends the step before the first entry that needs its rules. `later`: the
@@ -160,6 +161,7 @@ export type LeaderStep =
    * version begins as by `journal`.
    */
   | ({ readonly kind: 'transact' } & Beginning)
+  | CheckStep
   /** Drops half of the data of this rank in `sheddableBytes`, within `sheddingMs`. */
   | { readonly kind: 'shed'; readonly rank: number }
   /** Tells a partition of the workflows its room. */
@@ -172,6 +174,17 @@ export interface Beginning {
   readonly version: number;
   /** 32 random bytes in hexadecimal. A partition keeps its first ones. Never show them. */
   readonly secret: string;
+}
+
+/**
+ * Includes `transact`. From now on, `crypto.randomUUID` follows from the entry, a command that
+ * would store NaN or what is not data fails, a result shows no other key, and a retried message
+ * keeps its sender. 0.13.0 stops at this step.
+ */
+export interface CheckStep extends Beginning {
+  readonly kind: 'check';
+  /** With these, a partition without a version begins as by `confine`. */
+  readonly keys?: OwnKeys | undefined;
 }
 
 export function isSecret(value: unknown): value is string {
@@ -193,6 +206,12 @@ export interface OwnKeys {
   readonly endHash: number;
   readonly keyRouting: (typeof keyRoutings)[number];
 }
+
+const ownKeys: Codec<OwnKeys> = record<OwnKeys>({
+  fromHash: whole,
+  endHash: whole,
+  keyRouting: choice(keyRoutings),
+});
 
 /** An entry of `initial` in a partition that does not own its key. */
 export interface InitialCopy {
@@ -276,11 +295,12 @@ export const serviceStepCodec: Codec<LeaderStep> = versioned(
     confine: {
       version: whole,
       secret,
-      keys: record<OwnKeys>({ fromHash: whole, endHash: whole, keyRouting: choice(keyRoutings) }),
+      keys: ownKeys,
       copies: list(record<InitialCopy>({ id: text, digest: text }), copiesMax),
     },
     transact: { version: whole, secret },
     room: { runBytes: whole, unsettledBytes: whole },
+    check: { version: whole, secret, keys: optional(ownKeys) },
   }),
 );
 

@@ -58,6 +58,7 @@ export function databaseOf(current: () => Connection | undefined): Database {
     return connection.timedAttempt(sql, () => {
       const prepared = connection.prepareCached(sql, scope.role);
       const values = given.map(bound);
+      if (scope.checksCommands && prepared.effect === 'write') checkNumbers(values);
       const read = (format: RowFormat): Rows => readDirectly(prepared, method, values, format);
       const run = (): unknown =>
         method === 'run'
@@ -276,6 +277,20 @@ function bound(value: unknown, position: number): SQLInputValue {
   if (!isNamed) return boundValue(value);
   const fields = Object.entries(value as object).map(([name, each]) => [name, boundValue(each)]);
   return Object.fromEntries(fields) as never;
+}
+
+/** SQLite would store NULL for NaN, and say nothing. @throws TypeError */
+function checkNumbers(values: readonly unknown[]): void {
+  const [first] = values;
+  const isNamed = typeof first === 'object' && first !== null && !ArrayBuffer.isView(first);
+  const name = isNamed
+    ? Object.entries(first).find(([, value]) => Number.isNaN(value))?.[0]
+    : undefined;
+  const at = values.findIndex(Number.isNaN);
+  if (name === undefined && at < 0) return;
+  throw new TypeError(
+    `the parameter ${name ?? (isNamed ? at : at + 1)} of a statement that writes is NaN, which SQLite would take for NULL. Give a missing number a default, as in (row.points ?? 0) + 1, or pass null`,
+  );
 }
 
 export function boundValue(value: unknown): SQLInputValue {

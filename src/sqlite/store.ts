@@ -230,8 +230,8 @@ export class SqliteStore implements ServiceStore {
     own.resetCounters();
     const limit = own.summary.statementLimit;
     const bytesMax = limit?.term === sources.entry.term ? limit.bytes : undefined;
-    const { hasTransactions } = own.summary.header;
-    const scope: Scope = { role: 'command', sources, bytesMax, hasTransactions };
+    const { hasTransactions, checksCommands } = own.summary.header;
+    const scope: Scope = { role: 'command', sources, bytesMax, hasTransactions, checksCommands };
     const result = connection.atomically(() => this.#runInScope(connection, scope, run));
     if (connection.otherKeyChange !== undefined)
       reportOtherKey(database, this.#isRerun ? undefined : this.#instance, sources.entry);

@@ -335,6 +335,7 @@ export const mapDecoders: readonly Decoder[] = [
   described('service-step', serviceStepCodec, [
     { kind: 'switch', version: 2 },
     { kind: 'transact', version: 2, secret: '0'.repeat(64) },
+    { kind: 'check', version: 2, secret: '0'.repeat(64), keys: undefined },
     { kind: 'room', runBytes: 6_000_000, unsettledBytes: 2_000_000 },
     {
       kind: 'confine',

@@ -96,6 +96,16 @@ test('a start that would change a command is refused, names it, and changes noth
   assert.equal(await restart(edited), 3_003);
 });
 
+for (const isTimer of [false, true])
+  test(`the refusal names why a ${isTimer ? 'timer' : 'command'} now fails, and what accepting it loses`, async (t) => {
+    withoutIdleSnapshots(t);
+    const { cluster, wallet, restart } = await started(t);
+    await cluster.drive(isTimer ? wallet().later(1_000) : wallet().deposit(1_000));
+    await cluster.run(electionMs);
+    const { message } = await refusalOf(restart(walletWith(Number.NaN)));
+    assert.match(message, /now ends with: .*would store NaN.*loses an acknowledged write/);
+  });
+
 test('an edit that changes no outcome passes', async (t) => {
   const { deposit, restart } = await started(t);
   await deposit(1, 2);
@@ -363,7 +373,8 @@ test('a full disk still shortens the log below such a state', async (t) => {
 });
 
 test('a state that cannot be stored then stops no replica, and is logged once', async (t) => {
-  const { cluster, deposit, restart } = await started(t);
+  // Before the step `check`, a command can still store such a value.
+  const { cluster, deposit, restart } = await started(t, 1, { holdGeneration: 15 });
   const untidy = defineMachine({
     initial: (): { cents: number; link?: unknown } => ({ cents: 0 }),
     commands: {

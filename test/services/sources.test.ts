@@ -311,7 +311,7 @@ test('checkMachine accepts Date in a command, and reports Math.random and crypto
     /calls Math\.random\(\) at .*sources\.test/,
   );
   await assert.rejects(
-    check(() => randomUUID()),
+    check(() => randomBytes(1)),
     /has a bug .*context\.newId/,
   );
 });

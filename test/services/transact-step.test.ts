@@ -1,4 +1,5 @@
-// The step `transact` precedes the first command that may be a transaction, and what it sets lasts.
+// The step `transact`, or `check`, which includes it, precedes the first command that may be a
+// transaction, and what it sets lasts.
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
@@ -132,6 +133,12 @@ const sleep = (cluster: NodeCluster, ms: number) =>
 test('a new partition begins with the step', async () => {
   await using cluster = await started(counts);
   await write(cluster);
+  assert.equal(kindsOn(cluster), 'check write');
+});
+
+test('a new partition of a held cluster begins with transact', async () => {
+  await using cluster = await started(counts, { holdGeneration: 15 });
+  await write(cluster);
   assert.equal(kindsOn(cluster), 'transact write');
 });
 
@@ -155,7 +162,7 @@ for (const nodes of [1, 3])
     await deploy(cluster, counts);
     await cluster.run(20 * electionMs);
     await write(cluster);
-    assert.equal(kindsOn(cluster), `journal write transact${' write'.repeat(nodes + 1)}`);
+    assert.equal(kindsOn(cluster), `journal write check${' write'.repeat(nodes + 1)}`);
   });
 
 test("a single node's very first write after its upgrade follows the step", async () => {
@@ -163,7 +170,7 @@ test("a single node's very first write after its upgrade follows the step", asyn
   await write(cluster);
   await deploy(cluster, counts);
   await write(cluster);
-  assert.equal(kindsOn(cluster), 'journal write transact write');
+  assert.equal(kindsOn(cluster), 'journal write check write');
 });
 
 test('the first write does not wait for the step, and a step that is lost comes again', async () => {
@@ -184,7 +191,7 @@ test('the first write does not wait for the step, and a step that is lost comes 
   await cluster.converge();
   await cluster.makeLeader('a');
   await write(cluster);
-  assert.equal(kindsOn(cluster), 'journal write transact write');
+  assert.equal(kindsOn(cluster), 'journal write check write');
 });
 
 test('a timer fires only after the step', async () => {
@@ -192,7 +199,7 @@ test('a timer fires only after the step', async () => {
   await write(cluster, counts.encode({ name: 'remind', input: 'k' }));
   await deploy(cluster, counts);
   await cluster.run(110 * electionMs);
-  assert.match(kindsOn(cluster), /^journal write \w+ transact fire$/);
+  assert.match(kindsOn(cluster), /^journal write \w+ check fire$/);
 });
 
 test('a migration runs only after the step', async () => {
@@ -203,7 +210,7 @@ test('a migration runs only after the step', async () => {
     defineMachine({ version: 2, previous: counts, initial, keyed: true, commands }),
   );
   await cluster.run(20 * electionMs);
-  assert.equal(kindsOn(cluster), 'journal write transact switch');
+  assert.equal(kindsOn(cluster), 'journal write check switch');
 });
 
 const afterPlain = defineMachine({ version: 2, previous: plain, initial, commands });
@@ -229,7 +236,7 @@ for (const hasThread of [false, true])
   test(`after a version with apply, no write passes between switch and step${hasThread ? ', in a thread' : ''}`, async () => {
     await using cluster = await switching(hasThread);
     await write(cluster, nextAdding);
-    assert.match(kindsOn(cluster), /write switch transact write$/);
+    assert.match(kindsOn(cluster), /write switch check write$/);
   });
 
 test('nor does one under a leader that has inherited the switch', async () => {
@@ -240,7 +247,7 @@ test('nor does one under a leader that has inherited the switch', async () => {
   const heir = await cluster.leader();
   assert.doesNotMatch(kindsOn(cluster, heir), /switch/);
   await write(cluster, nextAdding, heir);
-  assert.match(kindsOn(cluster, heir), /write switch transact write$/);
+  assert.match(kindsOn(cluster, heir), /write switch check write$/);
 });
 
 test('a write that was queued with the switch follows the step', async () => {
@@ -251,7 +258,7 @@ test('a write that was queued with the switch follows the step', async () => {
   const onDryRun = (): void => void submit(cluster, next.encode({ name: 'add', input: 'k' }));
   await deploy(cluster, next, { onDryRun });
   await cluster.run(10 * electionMs);
-  assert.match(kindsOn(cluster), /write switch transact write$/);
+  assert.match(kindsOn(cluster), /write switch check write$/);
 });
 
 test('a partition that begins with its own entries of `initial` needs no further step', async () => {
@@ -262,12 +269,12 @@ test('a partition that begins with its own entries of `initial` needs no further
   await cluster.run(10 * electionMs);
   const key = Array.from('abcdefgh').find((each) => cluster.node('a').partitionOf(each) === 1);
   await write(cluster, adding(key ?? assert.fail()));
-  assert.equal(kindsOn(cluster), 'confine confine write');
+  assert.equal(kindsOn(cluster), 'check check write');
 });
 
 for (const [age, service, kinds] of [
-  ['from before the step gets it', earlier, /^(journal write )?transact write$/],
-  ['from after the step keeps it', counts, /^(transact write )?write$/],
+  ['from before the step gets it', earlier, /^(journal write )?check write$/],
+  ['from after the step keeps it', counts, /^(check write )?write$/],
 ] as const)
   test(`a restored backup ${age} (slow)`, async (t) => {
     await using cluster = await started(service);
@@ -290,7 +297,7 @@ test('an empty partition of a read-only copy gets its first version (slow)', asy
   await restoreBackup({ directory, readOnly: true, wal, nodeId: 'a', members: membersOf(copy) });
   await deploy(copy, counts);
   await copy.run(10 * electionMs);
-  assert.equal(kindsOn(copy), 'transact');
+  assert.equal(kindsOn(copy), 'check');
 });
 
 const lower = keyRange({ fromHash: 0, endHash: hashEnd / 2 }, 'key');

@@ -30,7 +30,7 @@ function withhold(): never {
 
 /** A new partition begins with the first format of the journal. */
 export function withFirstJournal(step: LeaderStep): LeaderStep {
-  const upgrades = step.kind === 'journal' || step.kind === 'transact';
+  const upgrades = step.kind === 'journal' || step.kind === 'transact' || step.kind === 'check';
   return upgrades ? { kind: 'begin', version: step.version } : step;
 }
 
@@ -42,8 +42,8 @@ export function droppingFailedTimers(step: LeaderStep): LeaderStep {
 type Factory = (...given: never[]) => unknown;
 
 /**
- * The same service, but its log gets none of the steps `guard`, `confine` and `transact` while
- * `isEarlier`. It hides them from the leader, and applies every entry as the service does.
+ * The same service, but its log gets none of the steps `guard`, `confine`, `transact` and `check`
+ * while `isEarlier`. It hides them from the leader, and applies every entry as the service does.
  */
 export function withEarlierRules<Service extends Factory>(
   service: Service,
@@ -65,7 +65,7 @@ function earlierAgenda({ _hasInitialEntries, _dueSteps = [], _rules, ...rest }: 
   return {
     ...rest,
     ...(due.length > 0 && { _dueSteps: due }),
-    _rules: { ..._rules, transact: undefined },
+    _rules: { ..._rules, transact: undefined, check: undefined },
   };
 }
 

@@ -43,6 +43,8 @@ export interface SqliteReplica extends AsyncDisposable {
   readonly fireTimers: () => Promise<unknown>;
   /** Applies the step `transact`. */
   readonly transact: () => Promise<unknown>;
+  /** Applies the step `check`. */
+  readonly check: () => Promise<unknown>;
   readonly digest: () => Promise<string>;
 }
 
@@ -73,6 +75,10 @@ export function sqliteReplica(
   });
   const apply = async (entry: CommittedEntry): Promise<unknown> =>
     resultOf((await machine.apply([entry]))?.[0]);
+  const begin = (kind: 'transact' | 'check'): Promise<unknown> => {
+    const data = encode(serviceStepCodec, { kind, version: 1, secret: '0'.repeat(64) });
+    return apply(next({ type: serviceStepType, data }));
+  };
   const entry: SqliteReplica['entry'] = (work, key = '') =>
     next(definition.encode({ name: 'write', input: { at: works.push(work) - 1, key } } as never));
   return {
@@ -101,13 +107,8 @@ export function sqliteReplica(
       ),
     fireTimers: () =>
       apply(next({ type: serviceStepType, data: encode(serviceStepCodec, { kind: 'fire' }) })),
-    transact: () =>
-      apply(
-        next({
-          type: serviceStepType,
-          data: encode(serviceStepCodec, { kind: 'transact', version: 1, secret: '0'.repeat(64) }),
-        }),
-      ),
+    transact: () => begin('transact'),
+    check: () => begin('check'),
     digest: async () =>
       Buffer.from(await bytesOfSnapshot((await machine.stateDigest()) ?? [])).toString('hex'),
     [Symbol.asyncDispose]: async () => instanceOf(machine)?.store?.close(),

@@ -73,6 +73,7 @@ export class Guard {
     state: object,
     key: string | undefined,
     mayReadAll: boolean,
+    checksValues = false,
   ): Transaction {
     // All replicas of the thread lose their locked views by this. Only commands must agree, so the
     // queries of a machine that has only `apply` do not cause it.
@@ -80,6 +81,7 @@ export class Guard {
     this.#mayBeNewlyFrozen = false;
     const call = this.#begin('command', name, state, key);
     call.mayReadAll = mayReadAll;
+    call.checksValues = checksValues;
     return new Command(this, call);
   }
 

@@ -30,7 +30,7 @@ import {
   type LostDelivery,
   type PositionRange,
 } from './journal-watermarks.ts';
-import { failedName } from './message-formats.ts';
+import { failedName, type Message } from './message-formats.ts';
 import type { JournalRecord, ServiceStore } from './store.ts';
 import type { Version } from './versions.ts';
 
@@ -200,8 +200,13 @@ export function retryOrRemoveFailed(
   if (stored?.kind !== 'failed' || stored.name !== consumer) return;
   store.journal.delete([stored]);
   if (!isRetried) return;
-  const { id, record } = JSON.parse(stored.data) as Failed;
-  const { kind, name, data, timeMs } = record;
+  const { id, record, from } = JSON.parse(stored.data) as Failed & { from?: Message['sender'] };
+  const { kind, name, timeMs } = record;
+  // Only a failed message has `from`.
+  const data =
+    from !== undefined && store.header.checksCommands
+      ? JSON.stringify({ ...(JSON.parse(record.data) as Message), sender: from })
+      : record.data;
   addRecord(store, context, { key: stored.key, kind, name, data, again: { consumer, id, timeMs } });
 }
 

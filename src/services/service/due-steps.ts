@@ -26,7 +26,8 @@ export function rulesOf(replica: Replica, version: Version, commandVersion: Vers
     orderFailedTimers: isOfApplication ? stageOf(header.ordersFailedTimers === true) : undefined,
     guard: header.guardsConsumers ? 'applied' : undefined,
     confine: header.keys && 'applied',
-    transact: transactionStage(replica, commandVersion),
+    transact: commandStage(replica, commandVersion, header.hasTransactions),
+    check: commandStage(replica, commandVersion, header.checksCommands),
   };
 }
 
@@ -46,8 +47,13 @@ function stageOf(isApplied: boolean): RuleStage {
   return isApplied ? 'applied' : 'lacking';
 }
 
-function transactionStage({ store, versions }: Replica, version: Version): RuleStage | undefined {
-  if (store.header.hasTransactions) return 'applied';
+/** Of a step that changes the rules for the application's commands. */
+function commandStage(
+  { versions }: Replica,
+  version: Version,
+  isApplied: true | undefined,
+): RuleStage | undefined {
+  if (isApplied) return 'applied';
   const { newest } = versions;
   if (isOfLibrary(newest.definition) || newest.isPlain) return undefined;
   return version.isPlain ? 'later' : 'lacking';

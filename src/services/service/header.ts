@@ -51,7 +51,15 @@ export interface Header extends LogTime {
   hasTransactions?: true;
   /** Comes with that, and makes the random numbers of commands unpredictable. Never show it. */
   secret?: string;
-  /** The version that ran before that, whose keyed commands may still loop over all keys. */
+  /**
+   * Absent while `crypto.randomUUID` fails a command, a command may store NaN or show other keys,
+   * and a retried message loses its sender, as up to format 7.
+   */
+  checksCommands?: true;
+  /**
+   * The version that ran before `hasTransactions`, whose keyed commands may still loop over all
+   * keys.
+   */
   loopingVersion?: number;
   /**
    * The id of the bundled (frozen) code that has applied the last entry. A merge clears it until
@@ -60,11 +68,12 @@ export interface Header extends LogTime {
   code?: { readonly version: number; readonly id: string };
 }
 
-export const formatMax = 7;
+export const formatMax = 8;
 
 /** The format of a snapshot or database, which says what rules its timers and journal follow. */
 export function formatOf(header: Header): number {
   const { keepsFailedTimers, ordersFailedTimers, guardsConsumers, marks } = header;
+  if (header.checksCommands) return 8;
   if (header.hasTransactions) return 7;
   if (header.keys) return 6;
   if (guardsConsumers) return 5;
@@ -131,6 +140,7 @@ export function mergedHeader(
   const ordersFailedTimers = target.ordersFailedTimers ?? source.ordersFailedTimers;
   const guardsConsumers = target.guardsConsumers ?? source.guardsConsumers;
   const hasTransactions = target.hasTransactions ?? source.hasTransactions;
+  const checksCommands = target.checksCommands ?? source.checksCommands;
   const secret = target.secret ?? source.secret;
   const loopingVersion = Math.max(loopingVersionOf(target), loopingVersionOf(source));
   const keys = target.keys && {
@@ -153,6 +163,7 @@ export function mergedHeader(
       ...(hasTransactions && { hasTransactions }),
       ...(secret !== undefined && { secret }),
       ...(hasTransactions && loopingVersion > 0 && { loopingVersion }),
+      ...(checksCommands && { checksCommands }),
     },
     delaysMs: [time.timeMs - targetTime.timeMs, time.timeMs - sourceTime.timeMs],
   };

@@ -87,6 +87,10 @@ export interface Message {
    * nowhere else.
    */
   readonly asked?: Pick<Message, 'command' | 'input' | 'caller'> | undefined;
+  /**
+   * Only in the retry of a failed message, which its receiver sends to itself: who first sent it.
+   */
+  readonly sender?: { readonly service: string; readonly key: string } | undefined;
 }
 
 /** A message as a command has sent it. */
@@ -284,7 +288,7 @@ function isBatch(batch: Batch): boolean {
 
 function isRelayed(message: Relayed, { range, lastVersion }: Batch): boolean {
   const { position, timestamp, firstVersion, fromHash, hash, answers = 0, inputs } = message;
-  const { command, key, from, onRefusal = '', hops = 0, asked } = message;
+  const { command, key, from, onRefusal = '', hops = 0, asked, sender } = message;
   const isInput = (given: string | Rejection): boolean =>
     typeof given === 'string' || (isKey(given?.code) && isKey(given.reason));
   return (
@@ -294,6 +298,7 @@ function isRelayed(message: Relayed, { range, lastVersion }: Batch): boolean {
     [command, key, from, onRefusal].every(isKey) &&
     isMessageContent(message) &&
     (asked === undefined || (isMessageContent({ ...asked, fromHash }) && isKey(asked.command))) &&
+    (sender === undefined || [sender?.service, sender?.key].every(isKey)) &&
     (inputs === undefined ||
       (isListOf(inputs, isInput) && inputs.length === lastVersion - firstVersion + 1))
   );

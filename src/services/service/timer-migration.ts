@@ -10,6 +10,7 @@ import type { Operation } from '../commands/operations.ts';
 import { parsed, type Schema } from '../commands/schema.ts';
 import { isExhaustion, reasonOf } from '../commands/thrown.ts';
 import { keyOf } from './calls.ts';
+import type { Runner } from './command-sources.ts';
 import { decodeValue, encodeValue } from './formats.ts';
 import type { Timer, TimerTable } from './store.ts';
 import { formerVersionOf, type Version, type Versions, versionsBetween } from './versions.ts';
@@ -73,6 +74,7 @@ export async function checkTimers(
   timers: TimerTable,
   { from, to }: Span,
   clock: Clock,
+  run: Runner,
 ): Promise<void> {
   if (from === 0 || from >= to) return;
   const steps = versionsBetween(versions, from, to);
@@ -83,7 +85,8 @@ export async function checkTimers(
     if (original.failure) continue;
     let timer: Timer | undefined = original;
     for (const version of steps) {
-      timer &&= migratedTimer(version, timer);
+      const before: Timer | undefined = timer;
+      timer = before && run(() => migratedTimer(version, before));
       const problem = timer && problemOf(timer, version, formerVersionOf(versions, version));
       if (problem === undefined) continue;
       const force = version.commands.has(original.command) ? ' --force' : '';

@@ -7,7 +7,7 @@ import { PairIterator, ViewIterator } from './iterators.ts';
 import { checkRemovable, setProperty, writeTraps } from './objects.ts';
 import { checkWrite } from './rules.ts';
 import { needsNote, noteUndo, saveWhole, undos } from './undo-log.ts';
-import { rawKey, rawOf, stored, viewOf } from './views.ts';
+import { isUnfit, noteUnfit, rawKey, rawOf, stored, viewOf } from './views.ts';
 import { hashValue } from './write-hash.ts';
 
 type AnyFunction = (this: unknown, ...given: unknown[]) => unknown;
@@ -124,6 +124,7 @@ replace(['fill'], (raw, given, view, native) => {
     return native.apply(view, given);
   noteOrder(raw, 'fill');
   hashValue(given[0]);
+  if (isUnfit(given[0])) noteUnfit(given[0], raw, 0);
   raw.fill(given[0]);
   return view;
 });

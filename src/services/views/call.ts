@@ -64,6 +64,13 @@ export class Call {
   readonly added: object[] = [];
   /** For each of `added`, two cells: the object of the state that it went into, and its key. */
   readonly places: unknown[] = [];
+  /**
+   * Three cells for each write of NaN, a function or a symbol, or under a symbol: the object of the
+   * state, the key and the value (`unfit-values.ts`).
+   */
+  unfit: unknown[] | undefined;
+  /** Whether the commit looks for those, and for what is not data. */
+  checksValues = false;
   /** The same as `added`, once that is too long to search. */
   addedSet: Set<object> | undefined;
   /** Two cells for each Date or byte array that was read: itself, and what it held. */

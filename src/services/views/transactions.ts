@@ -13,6 +13,7 @@ import { checkNewFields, queryWrites } from './rules.ts';
 import { hashSaved, restoreSaved } from './saved-values.ts';
 import { placeCopies, stripAdded, withoutViews } from './strip.ts';
 import { undoWrites } from './undo-log.ts';
+import { checkStoredValues } from './unfit-values.ts';
 import { keep, setHandlers, viewOf } from './views.ts';
 
 setHandlers({ Object: objectHandler, Array: arrayHandler, Map: mapHandler, Set: setHandler });
@@ -48,6 +49,7 @@ export function commit(call: Call, result: unknown): unknown {
   if (call.violation !== undefined) throw call.violation;
   checkNewFields();
   if (call.hasReadAll) checkOtherEntries(call);
+  if (call.checksValues) checkStoredValues();
   const copies = call.added.length > 0 ? stripAdded() : undefined;
   // Nothing can fail from here on.
   if (call.drafts !== undefined) applyDrafts(call.drafts);

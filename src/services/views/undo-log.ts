@@ -123,6 +123,14 @@ export function writtenObjectsOf({ undos: cells }: Call): object[] {
   return cells.filter((_, at) => at % cellsPerWrite === 1) as object[];
 }
 
+/** The notes of a command, the earliest first. */
+export function* notesOf({
+  undos: cells,
+}: Call): Generator<readonly [undo: Undo, raw: object, place: unknown, old: unknown]> {
+  for (let at = 0; at < cells.length; at += cellsPerWrite)
+    yield cells.slice(at, at + cellsPerWrite) as never;
+}
+
 export function undoWrites(failed: Call): void {
   const cells = failed.undos as never[];
   for (let at = cells.length - cellsPerWrite; at >= 0; at -= cellsPerWrite) {

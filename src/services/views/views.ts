@@ -96,6 +96,7 @@ export function rawOf<Value>(value: Value): Value {
 export function stored(value: unknown, container: object, key: unknown): unknown {
   const raw = rawOf(value);
   hashValue(raw);
+  if (isUnfit(raw) || typeof key === 'symbol') noteUnfit(raw, container, key);
   if (raw === value && isObject(raw)) {
     call.added.push(raw);
     call.addedSet?.add(raw);
@@ -104,6 +105,17 @@ export function stored(value: unknown, container: object, key: unknown): unknown
     if (Kept.viewOf(raw) !== undefined) call.trustsKeptViews = false;
   }
   return raw;
+}
+
+/** Whether it is NaN, a function or a symbol. */
+export function isUnfit(value: unknown): boolean {
+  return typeof value === 'function' || typeof value === 'symbol' || Number.isNaN(value);
+}
+
+export function noteUnfit(value: unknown, container: object, key: unknown): void {
+  if (!call.checksValues) return;
+  call.unfit ??= [];
+  call.unfit.push(container, key, value);
 }
 
 function isAdded(object: object): boolean {

@@ -121,7 +121,12 @@ export class Migrator {
    * @throws what the switch would throw, or that it would strand rows or fill the disk;
    *   PARTITION_BUSY if the database is locked, or has changed
    */
-  async tryVersion(to: number, isLast = false, range?: KeyRange): Promise<void> {
+  async tryVersion(
+    to: number,
+    isLast = false,
+    range?: KeyRange,
+    isUnchecked = false,
+  ): Promise<void> {
     const database = await this.#file.attached();
     const span = { from: database?.own.summary.header.version ?? 0, to };
     if (database === undefined || span.from === 0 || span.from >= to) return;
@@ -145,7 +150,7 @@ export class Migrator {
       // Empty migrations need not run: the schemas were compared when the version was defined.
       if (isEmpty) await keys?.readUnchanged();
       else if (!(await this.#runInProcess(span, dryRun.signal, attempt)))
-        await this.#tryInline(database, checks);
+        await this.#tryInline(database, checks, isUnchecked);
       await keys?.judge();
       const isPending = (): boolean =>
         database.connection.failure === undefined &&
@@ -311,7 +316,7 @@ export class Migrator {
     this.#instance.observe?.({ level: 'warn', name: 'migration-without-process', fields });
   }
 
-  async #tryInline(database: Opened, checks: DryRunChecks): Promise<void> {
+  async #tryInline(database: Opened, checks: DryRunChecks, isUnchecked: boolean): Promise<void> {
     const { to } = checks.span;
     const { connection, log, checkpoints } = database;
     // The write-ahead log sets `writePause` while this connection must not write.
@@ -321,7 +326,7 @@ export class Migrator {
     if (connection.raw.isTransaction) throw databaseChangedError();
     try {
       runAndReportIfSlow(this.#instance, { kind: 'migration', name: String(to) }, () =>
-        tryVersion(database, to, dryRunStages(checks, { isCopy: false })),
+        tryVersion(database, to, dryRunStages(checks, { isCopy: false }), isUnchecked),
       );
     } catch (error) {
       this.#file.noteFailure(connection);

@@ -39,7 +39,7 @@ test('values that JSON would change arrive as they were, both ways', async () =>
     undefined,
     null,
     'd',
-    Number.NaN,
+    Number.POSITIVE_INFINITY,
     2n ** 70n,
     bytes,
     new Uint8Array(0),
@@ -50,6 +50,7 @@ test('values that JSON would change arrive as they were, both ways', async () =>
     assert.deepEqual(await remote.note({ show: 'values', note }), note);
     assert.deepEqual(await remote.noteOf('values'), note);
   }
+  await assert.rejects(remote.note({ show: 'values', note: Number.NaN }), /would store NaN/);
 });
 
 test('bad input is refused without effect', async () => {

@@ -220,7 +220,7 @@ for (const worker of [false, true])
     await (await open(edited)).close();
     assert.equal(await call(edited, 'add', 'refunds'), 1);
     assert.equal(await call(edited, 'drop', 'refunds'), true);
-    assert.equal(await call(edited, 'add', 'refunds'), Number.NaN);
+    await assert.rejects(call(edited, 'add', 'refunds'), /would store NaN at \$\.refunds/);
     assert.equal(await call(edited, 'add', 'sales'), 2);
   });
 

@@ -23,7 +23,7 @@ import { hearsLeader, isCrowded } from '../replicas.ts';
 import { reviewSleep } from '../sleep/sleeping.ts';
 import type { Replicas } from '../state/context.ts';
 import { isLagging } from '../state/lag.ts';
-import { hasReplica, lacksTransactions, type Partition } from '../state/partition.ts';
+import { hasReplica, lacksCommandRules, type Partition } from '../state/partition.ts';
 import { isQueueFull } from '../storage/queue.ts';
 import { guard, markDirty, unwatch, watch } from '../turns.ts';
 
@@ -67,7 +67,7 @@ export function sweepPartitions(replicas: Replicas): void {
       // A change that waits for its voters gets its verdict in time, even if the leader sleeps. So
       // does a command that waits for a founder.
       const [first] = partition.proposals.queue;
-      if (first?.systemType === systemTypes.membership || (first && lacksTransactions(partition)))
+      if (first?.systemType === systemTypes.membership || (first && lacksCommandRules(partition)))
         markDirty(replicas, partition);
       sweepReads(replicas, partition);
       expireLeaderWaits(replicas, partition);

@@ -3,9 +3,10 @@
 
 import { invalidArgument, KommanderError } from '../../../base/errors.ts';
 import { messageOf } from '../../../base/thrown.ts';
+import type { NodeId } from '../../../ports/transport.ts';
 import { membersOf } from '../../../raft/membership.ts';
 import type { LogIndex } from '../../../raft/types.ts';
-import { nodesOf } from '../../peers/index.ts';
+import { featureObstacles, isAwaitedFounder, nodesOf } from '../../peers/index.ts';
 import { noLeader } from '../leadership/errors.ts';
 import { leaderNode } from '../replicas.ts';
 import type { Replicas } from '../state/context.ts';
@@ -51,9 +52,26 @@ export function diskFull(replicas: Replicas, partition: Partition): KommanderErr
 /** The write never left the queue, so it has not been written. */
 export function proposalNotAccepted(replicas: Replicas, partition: Partition): KommanderError {
   if (leaderNode(replicas, partition) === undefined) return noLeaderForWrite(replicas, partition);
+  const founder = awaitedFounderOf(replicas, partition);
+  if (founder !== undefined) return founderUnheard(partition, founder);
   return new KommanderError(
     `the leader of partition ${partition.id} could not accept the write in time (its disk or a quorum is slow); nothing was written, try again`,
     { code: 'PROPOSAL_DROPPED', details: { partitionId: partition.id } },
+  );
+}
+
+/** A first member whose release decides whether a new partition begins with the step `check`. */
+export function awaitedFounderOf({ peers }: Replicas, partition: Partition): NodeId | undefined {
+  const { version, _rules } = partition.versionState?.facts ?? {};
+  if (version !== 0 || _rules?.check !== 'lacking') return undefined;
+  const nodeIds = featureObstacles(peers, 'checkedCommands').map(({ nodeId }) => nodeId);
+  return nodeIds.every((nodeId) => isAwaitedFounder(peers, nodeId)) ? nodeIds[0] : undefined;
+}
+
+export function founderUnheard({ id: partitionId }: Partition, founder: NodeId): KommanderError {
+  return new KommanderError(
+    `"${founder}" has not been heard since the cluster was formed, and partition ${partitionId} runs no command before it knows the releases of all first members; nothing was written. Start that node, or remove it`,
+    { code: 'PROPOSAL_DROPPED', details: { partitionId } },
   );
 }
 

@@ -265,7 +265,7 @@ export function keep(
     attempt: 1,
     error: code,
     details,
-    from: { service: batch.service, key: from },
+    from: relayed.sender ?? { service: batch.service, key: from },
     // An empty name stands for the service itself, whose earlier versions may have no name.
     record: {
       kind: 'message',

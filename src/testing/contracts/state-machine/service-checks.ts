@@ -22,11 +22,11 @@ export const firingsMax = 100;
 /** Copying the state is costly, so at most this many executions of each command are checked. */
 const copiesMax = 50;
 
-/** What makes the commands of a service transactions, as they are in a new cluster. */
+/** What gives the commands of a service the rules that they have in a new cluster. */
 export function firstSteps(definition: AnyDefinition): ProposalInput[] {
   const { isPlain, number: version } = versionsOf(definition).newest;
   if (isPlain) return [];
-  const data = encode(serviceStepCodec, { kind: 'transact', version, secret: '0'.repeat(64) });
+  const data = encode(serviceStepCodec, { kind: 'check', version, secret: '0'.repeat(64) });
   return [{ type: serviceStepType, data }];
 }
 

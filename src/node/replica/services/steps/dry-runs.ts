@@ -14,7 +14,7 @@ import { messageOf } from '../../../../base/thrown.ts';
 import type { PartitionId } from '../../../../ports/wal.ts';
 import { termAt } from '../../../../raft/log.ts';
 import type { LogIndex } from '../../../../raft/types.ts';
-import { poll, type Topic } from '../../../peers/index.ts';
+import { isFeatureAvailable, poll, type Topic } from '../../../peers/index.ts';
 import { limitsIn, nowMs } from '../../../shared/index.ts';
 import { addPause, cancelPause } from '../../pauses.ts';
 import { ownRangeOf } from '../../ranges/own-range.ts';
@@ -258,7 +258,8 @@ async function verdictOf(
   if (own === undefined && partition.versionState?.facts.version !== 0) return undefined;
   const { applied } = partition.keyRange;
   try {
-    await machine?.tryVersion?.(version, blocksWritesForDryRun(partition), own?.range);
+    const isUnchecked = !isFeatureAvailable(replicas.peers, 'checkedCommands');
+    await machine?.tryVersion?.(version, blocksWritesForDryRun(partition), own?.range, isUnchecked);
     return passed;
   } catch (error) {
     if (isUnusable(partition)) return passed;

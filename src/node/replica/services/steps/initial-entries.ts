@@ -6,6 +6,7 @@ import { isKommanderError } from '../../../../base/errors.ts';
 import { partitionBusy } from '../../../../cluster/map-commands.ts';
 import { copiesMax, type InitialCopy } from '../../../../ports/service-steps.ts';
 import { type ForeignEntries, findForeignEntries } from '../../ranges/foreign-entries.ts';
+import { lackedStepOf } from '../../service-versions/own-version.ts';
 import type { Replicas } from '../../state/context.ts';
 import type { Partition } from '../../state/partition.ts';
 import { mayAppendSteps, newSecret, noteStepFailed, submitStep } from './steps.ts';
@@ -87,5 +88,8 @@ export async function submitConfine(
   const keys = { fromHash, endHash, keyRouting: replicas.cluster.map.keyRouting };
   const copies = listed.map(({ id, digest }) => ({ id, digest }));
   const secret = newSecret(replicas, partition);
-  await submitStep(replicas, partition, { kind: 'confine', version, secret, keys, copies });
+  const isNew = partition.versionState?.facts.version === 0;
+  if (isNew && lackedStepOf(replicas, partition) === 'check')
+    await submitStep(replicas, partition, { kind: 'check', version, secret, keys });
+  else await submitStep(replicas, partition, { kind: 'confine', version, secret, keys, copies });
 }

@@ -6,6 +6,7 @@
 //   It ends with the term, because the next leader may have another heap.
 // - `transact` makes commands transactions and brings the secret of their random numbers. A new
 //   partition begins with it (`version-switch.ts`).
+// - `check` takes its place once the cluster's generation allows that.
 
 import { type LeaderStep, statementLimitStep } from '../../../../ports/service-steps.ts';
 import { isAtVersion } from '../../range-versions.ts';
@@ -60,19 +61,20 @@ function dueLimitOf(replicas: Replicas, partition: Partition): number | undefine
 }
 
 /**
- * Puts `transact` at the front of the queue, if the first proposal waits for it. A step that is
- * refused or lost leaves the commands waiting for the next one.
+ * Puts `check` or `transact` at the front of the queue, if the first proposal waits for it. A step
+ * that is refused or lost leaves the commands waiting for the next one.
  * @returns whether it has tried
  */
-export function trySubmitTransact(replicas: Replicas, partition: Partition): boolean {
-  if (commandWaitOf(partition) !== 'step') return false;
+export function trySubmitCommandStep(replicas: Replicas, partition: Partition): boolean {
+  const kind = commandWaitOf(replicas, partition);
+  if (kind === undefined || kind === 'switch') return false;
   const { versionState, keyRange, proposals } = partition;
   const [first] = proposals.queue;
   if (versionState === undefined || first === undefined || !runsCommands(first)) return false;
   if (!isAtVersion(partition, keyRange.applied.version)) return false;
   const { version } = versionState.facts;
   const secret = newSecret(replicas, partition);
-  submitStep(replicas, partition, { kind: 'transact', version, secret }).catch((error: unknown) =>
+  submitStep(replicas, partition, { kind, version, secret }).catch((error: unknown) =>
     noteStepFailed(replicas, partition, error),
   );
   return true;

@@ -178,6 +178,8 @@ export interface VersionState {
   lastSwitch?: SubmittedStep;
   /** Likewise, the last step `transact`. */
   lastTransact?: SubmittedStep;
+  /** Likewise, the last step `check`. */
+  lastCheck?: SubmittedStep;
   /** When this node, as the leader, has last dropped the copies of the entries of `initial`. */
   withoutCopies?: { readonly version: number; readonly rangeVersion: number };
   /** Whether the entry `begin`, which sets the first version, is queued or not applied yet. */
