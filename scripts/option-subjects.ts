@@ -20,6 +20,7 @@ export const optionSubjects: Readonly<Record<keyof typeof nodeOptionTable, strin
   evidenceDirectory: 'state',
   compareReplicas: 'state',
   acceptOutcomesUntil: 'state',
+  acceptCode: 'state',
   rebuildReplicas: 'state',
   backup: 'state',
   wal: 'adapters',

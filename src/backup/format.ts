@@ -216,7 +216,7 @@ export const recordsPrefix = 'records/';
 export const statesPrefix = 'states/';
 const sequenceMax = 999_999_999_999;
 /** Keeps a name within the 200 characters that every store accepts. */
-const runtimeCharsMax = 80;
+const runtimeCharsMax = 64;
 
 /** The number counts down, so that a listing begins with the newest record. */
 export function recordName(sequence: number): string {
@@ -259,6 +259,16 @@ export function runtimePart(runtime: string | undefined): string {
 export function runtimeIn(name: string): string | undefined {
   const [, slug] = /-on-(.+)-by-/.exec(name) ?? [];
   return slug?.replaceAll(/(?<=\d)-(?=\d)/g, '.').replaceAll('-', ' ');
+}
+
+/** The part of a base's name that tells the code of a service without builds. */
+export function codePart(tag: string | undefined): string {
+  return tag === undefined ? '' : `code-${tag}-`;
+}
+
+/** The tag in the name of a base; undefined for a name without that part. */
+export function codeTagIn(name: string): string | undefined {
+  return /-code-(\d+[mp][\da-f]+)-/.exec(name)?.[1];
 }
 
 export function pieceName({ name }: Pick<Base, 'name'>, at: number): string {

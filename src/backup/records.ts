@@ -121,14 +121,16 @@ export function hasEndedUpload({ awaitedUploads }: Chain): boolean {
 /**
  * Begins the uploads of the partitions that have no base for this cut, and returns them. A base is
  * of no use if a split or merge has changed the partition's `rangeVersion` since, or if the
- * partition is `brokenPartitions`: part of its base or tail is lost.
+ * partition is `brokenPartitions`: part of its base or tail is lost. Nor is it once a command has
+ * been edited, because no code would then replay all its entries as they ran.
  */
 export function beginNeededUploads(chain: Chain, cut: TakenCut): Upload[] {
   return [...cut.map.entries.values()]
-    .filter(
-      ({ partitionId: id, rangeVersion }) =>
-        chain.bases.get(id)?.rangeVersion !== rangeVersion || chain.brokenPartitions.has(id),
-    )
+    .filter(({ partitionId: id, rangeVersion }) => {
+      const base = chain.bases.get(id);
+      if (base?.rangeVersion !== rangeVersion || chain.brokenPartitions.has(id)) return true;
+      return chain.origin.endsWithEdit(base, cut.indexes.get(id) ?? 0);
+    })
     .map(({ partitionId }) => beginUpload(chain, cut, partitionId));
 }
 

@@ -130,7 +130,8 @@ export const errorCatalogue: Readonly<Record<ErrorCode, CatalogueEntry>> = {
   REPLICA_STOPPED: permanentMayHaveCommitted,
   /**
    * The state machine threw or lost its store, and the replica stopped. Correct it and restart, or
-   * skip `details.entry`. With `details.acceptOutcomesUntil`, a replay would change the past.
+   * skip `details.entry`. With `details.acceptOutcomesUntil`, a replay could change the past.
+   * With `details.peer`, that node runs other code.
    */
   APPLY_FAILED: permanentMayHaveCommitted,
   /**

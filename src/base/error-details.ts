@@ -3,6 +3,7 @@
 
 /** Type and meaning of every field. A field means the same with every code. */
 const errorFields = {
+  acceptCode: ['string', 'the value of that option which declares both codes the same'],
   acceptOutcomesUntil: ['string', 'the value of that option which lets the start pass'],
   actual: ['string', 'what the peer has instead'],
   aheadMs: ['number', "how far the peer's clock is ahead of ours"],
@@ -184,6 +185,8 @@ export const errorDetailNames = {
     'version?',
     'entry?',
     'acceptOutcomesUntil?',
+    'acceptCode?',
+    'peer?',
   ],
   MEMORY_FULL: ['nodeId', 'reason', 'partitionId?', 'bytesMax?', 'neededBytes?', 'query?'],
   READ_ONLY: ['partitionId'],

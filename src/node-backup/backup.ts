@@ -30,6 +30,7 @@ import {
 import { encodeRuns } from '../ports/run.ts';
 import type { PartitionId } from '../ports/wal.ts';
 import type { Entry } from '../raft/types.ts';
+import { ownCodeTag } from './code-changes.ts';
 import { indexIn } from './cut.ts';
 import { entriesIn } from './entries.ts';
 import { beginCopying, type Copying, copyIn, dropSource, holdCopies } from './sources.ts';
@@ -172,7 +173,10 @@ async function* contentOf(
     ...manifestEntry.parts,
     { name: entriesPart, byteLength: byteLength - copiedBytes },
   ];
-  return { ...manifestEntry, ...end, parts, baseIndex: copyInfo.index, baseTerm: copyInfo.term };
+  const version = api.replicas.partitions.get(partition)?.versionState?.facts.version ?? 0;
+  const code = ownCodeTag(api, partition, version);
+  const base = { baseIndex: copyInfo.index, baseTerm: copyInfo.term };
+  return { ...manifestEntry, ...end, parts, ...base, ...(code !== undefined && { code }) };
 }
 
 function checkNotEnded(api: Api, signal: AbortSignal | undefined): void {

@@ -190,7 +190,7 @@ export function isOutdated(api: Api, continuous: Continuous, { name, partitionId
   return Number.parseInt(repair, 36) < repairTimestamp(continuous.survey, partitionId);
 }
 
-function repairTimestamp({ repairs }: Survey, partitionId: PartitionId): Timestamp {
+export function repairTimestamp({ repairs }: Survey, partitionId: PartitionId): Timestamp {
   return repairs.find((repair) => repair.partitionId === partitionId)?.timestamp ?? 0;
 }
 

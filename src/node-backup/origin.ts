@@ -4,6 +4,7 @@
 // backup needs only the partition's log entries.
 
 import { createHash } from 'node:crypto';
+import { codePart } from '../backup/format.ts';
 import type { HeldBase, Origin, WantedBase } from '../backup/origin.ts';
 import { isKommanderError } from '../base/errors.ts';
 import { changeOf } from '../cluster/partition-map.ts';
@@ -21,6 +22,7 @@ import {
 } from '../node/shared/index.ts';
 import type { NodeId } from '../ports/transport.ts';
 import type { PartitionId } from '../ports/wal.ts';
+import { endsWithEdit, noteDeployment, ownCodeTag } from './code-changes.ts';
 import { takeCut } from './cut.ts';
 import { entriesIn } from './entries.ts';
 import { isOutdated, longestKeepMs, sourceTag, surveyMembers } from './member-survey.ts';
@@ -47,7 +49,11 @@ export function originOf(api: Api, continuous: Continuous): Origin {
       await surveyMembers(api, continuous);
       return longestKeepMs(api, continuous);
     },
-    isOutdated: (base) => isOutdated(api, continuous, base),
+    isOutdated(base) {
+      noteDeployment(api, continuous, base);
+      return isOutdated(api, continuous, base);
+    },
+    endsWithEdit: (base, index) => endsWithEdit(api, base, index),
     versions: (signal) => serviceVersions(api, signal),
     // The log position of partition 0, the system partition.
     systemPosition() {
@@ -134,7 +140,7 @@ async function hold(
     gaps,
     content,
     machineVersion,
-    sourceTag: tag,
+    sourceTag: tag + codePart(ownCodeTag(api, partitionId, machineVersion)),
     chunks: () => copy.chunks(0),
     release: () => copy.free(),
   };

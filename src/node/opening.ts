@@ -28,10 +28,12 @@ import {
   checkBuilds,
   closeStateDirectory,
   closeStores,
+  markEdits,
   measureMemory,
   noteLaterVoters,
   noteLogIds,
   noteStoreTrouble,
+  passPeersCode,
   removeLeftoverFolders,
   resumeDoubts,
   runStart,
@@ -129,12 +131,14 @@ export async function openRaftLayers(
       await noteLaterVoters(layers.replicas);
       await checkBuilds(layers.replicas);
       await restoreMachines(layers);
+      await markEdits(layers.replicas);
       await removeLeftoverFolders(layers.replicas, contents.meta);
     });
     measureMemory(layers.replicas, true);
     openedResources.add(options.transport);
     const calls = nodeCalls(layers, publicNodeOf(layers));
     await attachLayers(presence, layers, { calls, endpoints: firstState.endpoints });
+    await passPeersCode(layers.replicas);
     if (presence.newcomer === undefined) await listenForFormerCluster(layers.control);
     // Peers may have completed this node's admission while it was opening.
     if (layers.cluster.genesis.isComplete && layers.node.state === 'forming')

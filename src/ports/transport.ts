@@ -188,6 +188,8 @@ export interface GenesisItem {
   readonly electionPriority?: number | undefined;
   /** The `frameBytesMax` of the sender's transport, if it has one. */
   readonly frameBytesMax?: number | undefined;
+  /** The fingerprints of the sender's commands, encoded, if it has a service without builds. */
+  readonly code?: Uint8Array | undefined;
 }
 
 /** A request that concerns the receiver as a node (node/peer-calls). */

@@ -1,6 +1,7 @@
 // The decoders that are described by codecs: the partition map, its entries in logs, and the calls
 // between nodes.
 
+import { codeRecordCodec, codeReportCodec } from '../../src/node/shared/formats/code-record.ts';
 import { bundleCodec } from '../../src/backup/bundles.ts';
 import { layoutCodec, recordCodec } from '../../src/backup/format.ts';
 import { type Codec, decode, encode } from '../../src/base/codec.ts';
@@ -177,6 +178,35 @@ export const mapDecoders: readonly Decoder[] = [
   ]),
   described('initial-fields', storedFieldsCodec, [
     [{ machine: 'shop', version: '1', path: 'limits.', names: ['daily'], removed: ['weekly'] }],
+  ]),
+  described('code-record', codeRecordCodec, [
+    {
+      codeId: '0123456789abcdef',
+      fingerprints: [
+        {
+          machine: 'shop',
+          version: 1,
+          command: 'buy',
+          syntax: 'abc',
+          isMinified: false,
+          operators: '+',
+          words: '80',
+        },
+      ],
+      isClosed: true,
+      applied: [{ partitionId: 1, index: 8 }],
+      marks: [{ partitionId: 1, index: 9, ownIndex: 7, unsettledIndex: 8 }],
+      restored: [{ partitionId: 2, tag: '1p0123456789' }],
+    },
+  ]),
+  described('code-report', codeReportCodec, [
+    {
+      startedAt: 5,
+      codeId: '0123456789abcdef',
+      acceptCode: undefined,
+      fingerprints: Uint8Array.of(0),
+      running: [{ machine: 'shop', version: 1 }],
+    },
   ]),
   described('stop-notes', stopNotesCodec, [
     [

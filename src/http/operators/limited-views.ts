@@ -41,6 +41,7 @@ const causesWithoutQuotes: ReadonlySet<FindingCause> = new Set([
   'disk-full',
   'memory-full',
   'upgrade-needed',
+  'code-edited',
   'node-starting',
   'cluster-forming',
   'quorum-lost',

@@ -15,6 +15,7 @@
 import {
   type BackupRecord,
   type Base,
+  codeTagIn,
   type Layout,
   layoutCodec,
   pieceCodec,
@@ -172,7 +173,8 @@ function copyOf(base: Base, index: number): SourceCopy {
       state: undefined,
     };
   const state = { machineIndex: content.machineIndex, parts: content.parts };
-  return { ...commonFields, baseIndex: base.index, baseTerm: base.term, state };
+  const codeTag = codeTagIn(base.name);
+  return { ...commonFields, baseIndex: base.index, baseTerm: base.term, state, codeTag };
 }
 
 /**

@@ -15,11 +15,13 @@
 
 import { assert } from '../../base/assert.ts';
 import { utf8Bytes } from '../../base/bytes.ts';
+import { encode } from '../../base/codec.ts';
 import { invalidOption } from '../../base/errors.ts';
 import { indexEntries, type PartitionMap } from '../../cluster/partition-map.ts';
 import { encodeSystemState, genesisState } from '../../cluster/system-state.ts';
 import type { BackupState } from '../../node/shared/formats/backup.ts';
 import { checkpointOf } from '../../node/shared/formats/checkpoint.ts';
+import { codeRecordCodec, noCodeRecord } from '../../node/shared/formats/code-record.ts';
 import {
   type Gaps,
   gapEndAfter,
@@ -129,6 +131,11 @@ export async function fillStore(source: RestoreSource, member: NewMember): Promi
       throw invalidOption('wal', 'already contains data of a node; restore into an empty store');
     const meta = new Map<string, Uint8Array>([[metaKeys.restoring, utf8Bytes(origin)]]);
     if (source.runtime !== undefined) meta.set(metaKeys.fullRuntime, utf8Bytes(source.runtime));
+    const restored = copies.flatMap(({ partitionId, codeTag: tag }) =>
+      tag ? { partitionId, tag } : [],
+    );
+    if (restored.length > 0)
+      meta.set(metaKeys.code, encode(codeRecordCodec, { ...noCodeRecord, restored }));
     await wal.write({ writes: [], meta, sync: true });
     const voters = system.members.map(({ replicaId }) => replicaId);
     const target = { wal, confState: { ...emptyConfState, voters }, gapEnd, isReadOnly };

@@ -73,7 +73,11 @@ function copyOf(stored: BackupPartition): SourceCopy {
     );
   // With a `baseIndex`, the file's last part holds the entries after the state.
   const parts = stored.baseIndex === undefined ? stored.parts : stored.parts.slice(0, -1);
-  return { ...commonFields, state: { machineIndex: stored.machineIndex, parts } };
+  return {
+    ...commonFields,
+    state: { machineIndex: stored.machineIndex, parts },
+    codeTag: stored.code,
+  };
 }
 
 async function* contentsOf(

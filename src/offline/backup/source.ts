@@ -36,6 +36,8 @@ export interface SourceCopy {
   readonly timestamp: Timestamp;
   /** The version of a service's state; 0 if it has none. */
   readonly machineVersion?: number;
+  /** The tag of the code under which the entries have run, for a service without builds. */
+  readonly codeTag?: string | undefined;
   /** Undefined for a partition that has only its log. */
   readonly state: Pick<BackupState, 'machineIndex' | 'parts'> | undefined;
 }

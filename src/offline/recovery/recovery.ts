@@ -8,6 +8,7 @@ import { utf8Bytes } from '../../base/bytes.ts';
 import { encode } from '../../base/codec.ts';
 import { genesisState, type SystemState } from '../../cluster/system-state.ts';
 import type { NodeOptions } from '../../node/shared/api/options.ts';
+import { codeRecordCodec, noCodeRecord } from '../../node/shared/formats/code-record.ts';
 import { checkAttempt, gapEndAfter } from '../../node/shared/formats/gaps.ts';
 import {
   clusterIdOf,
@@ -141,6 +142,11 @@ export async function prepareRecovery(
       }
       yield { kind: 'metadata', name: metaKeys.nodeId, value: utf8Bytes(member.nodeId) };
       yield { kind: 'metadata', name: metaKeys.clockFloor, value: encodeNumber(contents.clock) };
+      const { codeId, fingerprints } = bestInformed.code;
+      if (fingerprints.length > 0) {
+        const value = encode(codeRecordCodec, { ...noCodeRecord, codeId, fingerprints });
+        yield { kind: 'metadata', name: metaKeys.code, value };
+      }
       const runtimes = [...new Set(survivors.flatMap(({ runtime }) => runtime ?? []))].join(
         ' and ',
       );

@@ -6,6 +6,7 @@ import type { PartitionMap } from '../../cluster/partition-map.ts';
 import type { Roster } from '../../cluster/roster.ts';
 import { decodeSystemState, type SystemState } from '../../cluster/system-state.ts';
 import { isBehind, nextStart, storedStarts } from '../../node/control/gossip/starts.ts';
+import { type CodeRecord, storedCodeRecord } from '../../node/shared/formats/code-record.ts';
 import {
   type Admission,
   clusterIdOf,
@@ -51,6 +52,7 @@ interface Identity extends Admission {
   readonly clockFloor: Timestamp;
   /** The runtime of its last start; undefined if its metadata lacks that key. */
   readonly runtime: string | undefined;
+  readonly code: CodeRecord;
   /**
    * What the node would announce at its next start, and what it last heard from each peer.
    * Comparing them reveals an outdated copy of a directory (`isOlderCopy`).
@@ -157,7 +159,7 @@ function identityIn({ path }: OldStore, meta: ReadonlyMap<string, Uint8Array>): 
   });
   const peerStarts = storedStarts(meta);
   const runtime = meta.has(metaKeys.fullRuntime) ? storedRuntime(meta) : undefined;
-  const lastRun = { incarnation, clockFloor, runtime };
+  const lastRun = { incarnation, clockFloor, runtime, code: storedCodeRecord(meta) };
   return { ...admission, ...lastRun, start, peerStarts, nodeId, genesis, roster, map };
 }
 

@@ -13,6 +13,7 @@ import { defaultPartitionCount } from './cluster.ts';
 import { discovery } from './discovery.ts';
 import type { OptionRow } from './table.ts';
 import {
+  acceptance,
   asWritten,
   booleanFlag,
   byteCount,
@@ -292,6 +293,11 @@ export const serveOptionTable = {
     value: zonedTime,
     help: 'let a replay give new outcomes to the commands up to this time',
     note: 'a start that is refused for them names the value',
+  },
+  acceptCode: {
+    value: acceptance,
+    help: 'declare that the commands do the same as those of one other deployment',
+    note: 'a start that is refused for other code names the value',
   },
   sessionMs: {
     value: duration('milliseconds', sessionMsMin, node.sessionMs.max),

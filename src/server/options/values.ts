@@ -178,6 +178,12 @@ export const file: OptionValue<string> = {
   isVerbatim: true,
 };
 
+export const acceptance: OptionValue<string> = {
+  placeholder: 'CODE',
+  schema: textOf('expected the 16 characters that a refused start has named'),
+  isVerbatim: true,
+};
+
 export const zonedTime: OptionValue<string> = {
   placeholder: 'TIME',
   schema: textOf('expected a time such as 2030-01-31T12:00:00Z'),

@@ -63,6 +63,7 @@ const passedOnNames = [
   'memoryGuard',
   'compareReplicas',
   'acceptOutcomesUntil',
+  'acceptCode',
 ] as const satisfies readonly (keyof ServeOptions & keyof NodeOptions)[];
 
 export interface Server {

@@ -4,7 +4,7 @@
 // the options of its node.
 
 import { isName } from '../../base/option-table.ts';
-import type { Operation } from '../commands/operations.ts';
+import { type Operation, ownFunctionKey } from '../commands/operations.ts';
 import type { AnyDefinition } from '../definition.ts';
 import { isKey, keyLengthMax } from './formats.ts';
 
@@ -35,7 +35,11 @@ export function labelledCommands({
   const version = _code?.alias ?? number;
   const labelled = Object.entries(commands).map(([command, run]) => {
     const address: CommandAddress = { service, command, version };
-    return [command, Object.assign(run.bind(undefined), run, { [addressKey]: address })] as const;
+    const own = { [ownFunctionKey]: run };
+    return [
+      command,
+      Object.assign(run.bind(undefined), own, run, { [addressKey]: address }),
+    ] as const;
   });
   return Object.fromEntries(labelled);
 }

@@ -98,6 +98,7 @@ export function decodeItem(bytes: Uint8Array): FrameItem | undefined {
         hasServices: genesis.hasServices,
         electionPriority: genesis.electionPriority,
         frameBytesMax: genesis.frameBytesMax,
+        code: genesis.code.byteLength === 0 ? undefined : ownedBytes(genesis.code),
       };
     }
     case 'call':

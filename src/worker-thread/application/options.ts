@@ -11,6 +11,7 @@ import type { NodeOptions } from '../../node/shared/api/options.ts';
 import { codeHashOf } from '../../node/shared/index.ts';
 import type { Authenticate } from '../../ports/authenticate.ts';
 import type { BackupOptions } from '../../ports/backup-store.ts';
+import { fingerprintsIn } from '../../ports/fingerprints.ts';
 import { guardedObserver, type Observer } from '../../ports/observer.ts';
 import { blueprintOf } from '../../ports/portable.ts';
 import type { PartitionId } from '../../ports/wal.ts';
@@ -60,6 +61,7 @@ export function sentOptions(
       each === stateMachine,
       codeHashOf(each),
     ]),
+    fingerprints: fingerprintsIn(Object.entries(machines), stateMachine),
     savedIndex: savedIndex && channel.register(async (id: PartitionId) => savedIndex(id)),
     hasLogger: logger !== undefined,
     eventNames: Object.keys(listeners ?? {}) as (keyof NodeEvents)[],

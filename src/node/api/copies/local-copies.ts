@@ -18,6 +18,7 @@ import { backOff } from '../../peers/index.ts';
 import type { Partition } from '../../replica/index.ts';
 import {
   checkNotDiverged,
+  codeSinceIndex,
   damageOf,
   endSnapshotHold,
   entriesAfterSkips,
@@ -191,13 +192,13 @@ async function holdState(
 
 /**
  * The lowest index that the snapshot may have, which decides whether an existing one will do. It
- * must be from after the last split or merge and the last switch of the service's version, and the
+ * must be from after the last split or merge and the last change of the service's code, and the
  * log must still have all entries after it.
  */
 function earliestIndex(partition: Partition, { index, holdsLog }: WantedCopy): LogIndex {
-  const { applyState, keyRange, versionState, raft } = partition;
+  const { applyState, keyRange, raft } = partition;
   if (holdsLog === true) return applyState.lastApplied;
-  const changedIndex = Math.max(keyRange.sinceIndex, versionState?.switchIndex ?? 0);
+  const changedIndex = Math.max(keyRange.sinceIndex, codeSinceIndex(partition));
   return Math.max(index, changedIndex, raft.log.compactedIndex);
 }
 

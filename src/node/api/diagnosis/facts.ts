@@ -133,6 +133,7 @@ export interface Facts {
   readonly missingReports: ReadonlyMap<NodeId, Absence>;
   /** The connected members whose releases are too old, with their generations. */
   readonly tooOldPeers?: ReadonlyMap<NodeId, number>;
+  readonly edits?: ReadonlyMap<NodeId, EditReport>;
   /**
    * The partitions that were asked about, each with the reports of its replicas. Followers that are
    * healthy may be missing.
@@ -235,4 +236,13 @@ export function votersOf({ voters, votersOutgoing }: ReplicaReport): NodeId[] {
 /** Whether a delay is too long to be explained by an election or a burst of load. */
 export function isLasting({ ownReport }: Facts, delayMs: number): boolean {
   return delayMs >= thresholds.delayElections * ownReport.electionMs;
+}
+
+/** What a node knows of commands that were edited without a new version. */
+export interface EditReport {
+  /** The peers that run other commands, with the names of those. */
+  readonly otherCode: readonly { readonly peer: NodeId; readonly commands: string }[];
+  /** The peers for which its replicas wait, and the value of the option that ends that. */
+  readonly awaited: readonly NodeId[];
+  readonly acceptOutcomesUntil: string;
 }

@@ -13,6 +13,7 @@ import { backupFindings } from './backup-rules.ts';
 import { certificateFindings } from './certificate-rules.ts';
 import { clockFindings } from './clock-rules.ts';
 import { contactFindings, unreachedFindings } from './contact-rules.ts';
+import { editFindings } from './edit-rules.ts';
 import { type Absence, bestReplica, type Facts, votersOf } from './facts.ts';
 import { founderFindings } from './founder-rules.ts';
 import { smallFrameFindings, unsendableFindings } from './frame-rules.ts';
@@ -60,6 +61,7 @@ export function uncappedFindingsOf(facts: Facts): Finding[] {
     ...contacts,
     ...unreachedFindings(facts),
     ...unsendableFindings(facts),
+    ...editFindings(facts),
     ...reports.flatMap((report) => nodeFindings(report, facts.stores?.get(report.nodeId))),
     ...certificateFindings(facts),
     ...registryFindings(facts),

@@ -2,6 +2,8 @@
 // them (`inquiry.ts`), so a new fact is a new row here. The format of a released section must not
 // change.
 
+import { editReport, editReportCodec } from './edit-rules.ts';
+import type { EditReport } from './facts.ts';
 import { type Codec, flag, list, optional, record, text, whole } from '../../../base/codec.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
 import { waitAtMost } from '../../../base/wait-unless.ts';
@@ -50,6 +52,7 @@ export interface Sections {
   frames: FrameReport;
   logs: readonly LogExtent[];
   stranded: readonly StrandedReport[];
+  edits: EditReport;
   /** Of the partitions in the request. */
   replicas: readonly ReplicaReport[];
 }
@@ -91,6 +94,7 @@ export const sections: { readonly [Name in SectionName]: Section<Sections[Name]>
     renew: ({ replicas }) => reviewStranded(replicas),
     of: strandedReports,
   },
+  edits: { codec: editReportCodec, of: editReport },
   replicas: { codec: replicaReportsCodec, of: replicaReports },
 };
 

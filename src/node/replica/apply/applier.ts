@@ -114,7 +114,9 @@ function executeOrSkip(
       ? { kind: 'entries', entries: nextBatch(replicas, partition, queuedUnit) }
       : queuedUnit;
   const mayBeUnusable =
-    partition.machine?.recallsResults === true || partition.trouble !== undefined;
+    partition.machine?.recallsResults === true ||
+    partition.trouble !== undefined ||
+    replicas.edits.marks.size > 0;
   if (!mayBeUnusable || !usesStore(unit)) return execute(replicas, partition, unit);
   const skipIfUnusable = (error?: unknown): undefined => {
     if (!isUnusable(partition) || partition.stopError !== undefined) throw error;

@@ -6,6 +6,7 @@
 import type { FrameItem, NodeId } from '../../../ports/transport.ts';
 import type { PeerMessage } from '../../../raft/types.ts';
 import { noteForwardAnswered, noteReceiving } from '../../peers/index.ts';
+import { isUnsettled, passesCodeGate } from '../code-gate.ts';
 import { meetCompetitor } from '../elections/campaigns.ts';
 import { noteLeaderPosition } from '../lag/lagging-replica.ts';
 import { noteElectionMessage } from '../leadership/last-resort.ts';
@@ -51,6 +52,7 @@ export function receiveForPartition(
   // has stored the same decision (`../skip-gate.ts`).
   const mayBeGated = isForReplica && replicas.skips.byPartition.size > 0;
   if (mayBeGated && !passesSkipGate(replicas, partition, from)) return;
+  if (isForReplica && !passesCodeGate(replicas, partition, from)) return;
   switch (item.kind) {
     case 'raft':
       receiveMessage(replicas, partition, from, item);
@@ -100,6 +102,8 @@ function receiveMessage(
     if (tryStepForRead(replicas, partition, message)) return;
   } else hurryForPeer(replicas);
   const isVote = message.type === 'requestVote' || message.type === 'requestVoteResponse';
+  // As a leader, it would run commands that a peer may have run under earlier code.
+  if (message.type === 'requestVoteResponse' && isUnsettled(replicas, partition.id)) return;
   // While it has promised a leader lease, this replica helps to elect nobody.
   if (isVote && breaksPromise(replicas, partition, message)) return;
   // `installSnapshot` only announces a snapshot; the core gets it once all pieces have arrived. A

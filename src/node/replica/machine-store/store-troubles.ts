@@ -23,6 +23,7 @@ import { markDirty } from '../turns.ts';
 const events = {
   unusable: { level: 'error', name: 'database-damaged' },
   damaged: { level: 'error', name: 'database-damaged' },
+  edited: { level: 'warn', name: 'replica-needs-state' },
   full: { level: 'error', name: 'database-full' },
   locked: { level: 'error', name: 'database-locked' },
   held: { level: 'warn', name: 'database-held' },
@@ -64,7 +65,7 @@ export function noteStoreTrouble(
   partition.trouble = trouble;
   replicas.stores.troubledPartitions.add(partition);
   const fields = { partitionId, reason: trouble.message };
-  observeMassEvent(replicas, { ...events[trouble.kind], fields });
+  observeMassEvent(replicas, { ...events[trouble.isAfterEdit ? 'edited' : trouble.kind], fields });
   // The other partitions have space, so the start may go on without this one (`startup-replay.ts`).
   const mayGoOn = trouble.isPrecaution && replicas.stores.replayingPartitions.has(partition);
   if (trouble.kind === 'full' && !mayGoOn)

@@ -23,7 +23,7 @@ import { callPeer, endPauses } from '../../peers/index.ts';
 import { limitsOf } from '../../shared/index.ts';
 import { ledPartition } from '../leadership/leader-calls.ts';
 import { rangeStepIn } from '../range-versions.ts';
-import { lacksFirstVersion } from '../service-versions/own-version.ts';
+import { needsFirstSnapshot } from '../service-versions/own-version.ts';
 import { skipOfChange } from '../skip-gate.ts';
 import { wantSnapshotFrom } from '../snapshots/snapshots.ts';
 import type { Replicas } from '../state/context.ts';
@@ -57,7 +57,7 @@ export function screenAppend(
     return tryHoldBack(replicas, partition, from, message) || parent.keyRange.isChanging
       ? undefined
       : message;
-  if (message.prevLogIndex === 0 && lacksFirstVersion(partition)) {
+  if (message.prevLogIndex === 0 && needsFirstSnapshot(replicas, partition, from)) {
     askForSnapshot(replicas, partition, from);
     return undefined;
   }

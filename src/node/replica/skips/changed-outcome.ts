@@ -27,7 +27,7 @@ export function outcomeChanged(
   last: Stop | undefined,
   thrown: unknown,
 ): KommanderError {
-  const { settings, cluster, time } = replicas;
+  const { settings, cluster } = replicas;
   const name = nameOfMachine(
     settings,
     factoryOf(settings, cluster.map, spaceHere(replicas, partitionId)),
@@ -36,8 +36,7 @@ export function outcomeChanged(
     ? `${last.what}, or one before it in its entry,`
     : (last?.what ?? 'an entry');
   const ranAt = new Date(timestampWallMs(timestamp)).toISOString();
-  const nowMs = Math.max(timestampWallMs(time.hybridClock.now()), timestampWallMs(timestamp));
-  const until = new Date(Math.floor(nowMs / 1_000 + 1) * 1_000).toISOString().replace('.000', '');
+  const until = acceptedUntilOf(replicas, { timestamp });
   const hint =
     settings.nodeId === developmentId
       ? '. While you develop, you can also delete the data directory'
@@ -51,4 +50,13 @@ export function outcomeChanged(
     `${what} of ${name === undefined ? 'the service' : `"${name}"`} (partition ${partitionId}, entry ${index}, ${ranAt}) would now have another outcome than when it first ran.${loss} Its code, Node.js, or a value that it uses from outside its state and input has changed, or initial depends on the clock, or a stateCodec has not restored the state exactly. No data was changed. Start the former code once, and close the node with close(), which stores the state; then deploy again. If this error returns, as with a large state, call checkpoint(${partitionId}) under the former code, and close the node a minute later. Or accept the new outcomes with the option acceptOutcomesUntil: '${until}' (a server has the flag --accept-outcomes-until)${hint}`,
     { code: 'APPLY_FAILED', details: { partitionId, index, acceptOutcomesUntil: until } },
   );
+}
+
+/** The value of `acceptOutcomesUntil` that covers this entry, and all others of the log. */
+export function acceptedUntilOf(
+  { time }: Replicas,
+  { timestamp }: Pick<CommittedEntry, 'timestamp'>,
+): string {
+  const nowMs = Math.max(timestampWallMs(time.hybridClock.now()), timestampWallMs(timestamp));
+  return new Date(Math.floor(nowMs / 1_000 + 1) * 1_000).toISOString().replace('.000', '');
 }

@@ -10,7 +10,7 @@ import { descriptorOf, isBorrowed } from '../../shared/index.ts';
 import { addPause } from '../pauses.ts';
 import { isNeededBySplit } from '../range-versions.ts';
 import type { Replicas } from '../state/context.ts';
-import { hasReplica, type Partition } from '../state/partition.ts';
+import { hasReplica, isUnusable, type Partition } from '../state/partition.ts';
 import { wantCheckpoint } from './checkpoints.ts';
 import { takeDueSnapshot } from './snapshots.ts';
 import { lastSnapshotBytes } from './stored.ts';
@@ -31,6 +31,8 @@ export function needsSnapshotAtStop(replicas: Replicas, partition: Partition): b
   const { id, machine, applyState, keyRange, snapshots, storage } = partition;
   if (machine?.snapshot === undefined || machine.appliedIndex !== undefined) return false;
   if (partition.stopError !== undefined || !hasReplica(partition)) return false;
+  // Its state lacks the entries that it has skipped.
+  if (isUnusable(partition)) return false;
   // This replica's state differs from its peers'. A replay may fix that, whereas a snapshot would
   // preserve it.
   if (replicas.comparisons.replicas.get(id)?.difference !== undefined) return false;

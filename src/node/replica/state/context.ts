@@ -11,6 +11,7 @@ import type { Shared, WaitLimits } from '../../shared/index.ts';
 import { nowMs } from '../../shared/index.ts';
 import type { AppendPause } from './appending.ts';
 import { type Comparisons, newComparisons } from './divergence.ts';
+import { type Edits, newEdits } from './edits.ts';
 import { newOwnStalls, type OwnStalls } from './elections.ts';
 import { type IdleSnapshots, newIdleSnapshots } from './idle-snapshots.ts';
 import { type NodeLag, newNodeLag } from './lag.ts';
@@ -171,6 +172,7 @@ export interface Replicas extends Shared {
   /** The entries at which replicas have failed, and those that an operator skips. */
   readonly skips: Skips;
   readonly images: Images;
+  readonly edits: Edits;
 }
 
 export function newReplicas(
@@ -214,6 +216,7 @@ export function newReplicas(
     ownStalls: newOwnStalls(),
     crashReports: { count: 0 },
     skips: newSkips(shared.settings.clock.wallMs()),
+    edits: newEdits(),
     images: {
       own: '',
       known: [],

@@ -16,6 +16,7 @@ export const findingCauses = [
   'disk-full',
   'memory-full',
   'replica-stopped',
+  'code-edited',
   'upgrade-needed',
   'database-damaged',
   'replica-in-doubt',

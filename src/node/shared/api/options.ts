@@ -146,14 +146,20 @@ export interface NodeOptions {
    * The directory for the 16 newest [crash reports](docs/reference/api.md#crash-reports), for
    * the file that names the entry in which a node
    * [hangs](docs/operate/troubleshooting.md#skip-an-entry), and for the hashes with which a
-   * [replay is compared](docs/build/versions.md#a-start-never-changes-the-past).
+   * [replay is compared](docs/reference/edits.md#a-start-that-would-replay).
    */
   readonly evidenceDirectory?: string;
   /**
-   * Lets a [replay](docs/build/versions.md#a-start-never-changes-the-past) give new outcomes to the
+   * Lets a [replay](docs/reference/edits.md#a-start-that-would-replay) give new outcomes to the
    * commands up to this time, such as `'2030-01-31T12:00:00Z'`. The refused start names a value.
    */
   readonly acceptOutcomesUntil?: string;
+  /**
+   * Declares that this node's commands do the same as those of one other deployment, although
+   * [their fingerprints differ](docs/reference/edits.md#a-build-that-looks-edited). The refused
+   * start names the value.
+   */
+  readonly acceptCode?: string;
   /**
    * The directory for the [states in SQLite](docs/build/large-state.md) and the stores of
    * [machines on disk](docs/low-level/machines-on-disk.md), which belong to this node's log. If the

@@ -57,6 +57,8 @@ export interface BackupState extends BackupPosition {
   /** The last entry in the state that was applied to the state machine. */
   readonly machineIndex: LogIndex;
   readonly parts: readonly SnapshotPart[];
+  /** For a service without builds: stands for the code under which those entries have run. */
+  readonly code?: string;
   /** Present if the state is older than `index`; the last part then has the entries after it. */
   readonly baseIndex?: LogIndex;
   readonly baseTerm?: Term;
@@ -182,7 +184,15 @@ function partitionFrom(value: unknown): BackupPartition {
     return { name: each.text('name'), byteLength: each.number('byteLength') };
   });
   const base = parts.at(-1)?.name === entriesPart && baseOf();
-  return { kind, ...position, machineIndex: fields.number('machineIndex'), parts, ...base };
+  const code = fields.has('code') && { code: fields.text('code') };
+  return {
+    kind,
+    ...position,
+    machineIndex: fields.number('machineIndex'),
+    parts,
+    ...base,
+    ...code,
+  };
 }
 
 function gapsFrom(values: readonly unknown[]): Gaps {

@@ -68,6 +68,8 @@ export const metaKeys = {
   images: 'images',
   /** The fields that `initial` has had in each version of a service (`added-fields.ts`). */
   initialFields: 'initial-fields',
+  /** The fingerprints of the commands at the last start, and earlier edits (`code-record.ts`). */
+  code: 'code',
   /** How old the entries of the session tables are (`sessions/ages.ts`). */
   sessionAges: 'session-ages',
   /** The entries that an operator has decided to skip (`skips.ts`). */
