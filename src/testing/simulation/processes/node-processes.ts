@@ -334,6 +334,10 @@ export function replaceFailed(world: World, nodeProcess: NodeProcess): void {
     startLater(world, host, random.below(2_000));
     return;
   }
+  if (world.activeModel?.expectsRefusal?.(host.nodeId, failure) === true) {
+    startLater(world, host, world.random.below(500));
+    return;
+  }
   throw new ViolationError(
     'A node fails only when its disk does',
     `${host.nodeId} failed: ${failure?.message}`,

@@ -70,7 +70,7 @@ export interface ModelParts<Machine extends StateMachine> {
   readonly failsAt?: (partitionId: PartitionId, range: KeyRange) => boolean;
   /** Further options for every process of this node. */
   nodeOptions?(nodeId: NodeId): Partial<NodeOptions>;
-  /** Whether this error of a node's start is no violation. The node is then started again. */
+  /** Whether this error at or after a node's start is no violation. It is then started again. */
   readonly expectsRefusal?: (nodeId: NodeId, error: unknown) => boolean;
   /** Whether `nodeOptions` may lack a machine of the cluster, whose replicas then stop. */
   readonly dropsMachines?: boolean;
