@@ -21,7 +21,7 @@ import { CallTime } from './call-time.ts';
 import { withRetry, writeOptionsOf } from './command-options.ts';
 import { isGivenKey } from './drawn-keys.ts';
 import { isCallOfHandler } from './handler-calls.ts';
-import { keyedCallOf, replacingOptions } from './lacking-room.ts';
+import { keyedCallOf, replacingOptions } from './repeated-failures.ts';
 import {
   asCaller,
   directDestination,

@@ -42,7 +42,7 @@ import { TableReader } from '../../services/table/reader.ts';
 import type { SendingCommand } from '../state.ts';
 import { type Timing, withQueryTimeLimit } from './call-time.ts';
 import type { Direct } from './direct.ts';
-import { keyedCallOf, replacingOptions } from './lacking-room.ts';
+import { keyedCallOf, replacingOptions } from './repeated-failures.ts';
 import type { MachineKeys } from './machine-keys.ts';
 import { outcomeFinder } from './outcomes.ts';
 

@@ -23,6 +23,8 @@ interface ErrorFacts {
   readonly details: ErrorDetails;
   /** The plain data of what was thrown. Older stored outcomes lack it. */
   readonly cause?: StoredValue | undefined;
+  /** The command has thrown, and has changed nothing. Older stored outcomes lack it. */
+  readonly isUndone?: true;
 }
 
 /** Where a program is wrong: in `apply`, in its result, or in an entry that is no command. */
@@ -59,10 +61,11 @@ recogniseCopies(Failure, 'Failure');
  */
 export function failureOf(what: string, thrown: unknown, bug?: Bug, isUndone = false): Failure {
   const reason = reasonOf(thrown);
-  const facts = kommanderErrorFactsOf(thrown) ?? {
+  const facts: ErrorFacts = kommanderErrorFactsOf(thrown) ?? {
     code: 'COMMAND_FAILED',
     message: `${what}: ${reason}${bug === 'apply' ? bugNote(thrown, isUndone) : ''}`,
     details: bug === undefined ? { reason } : { reason, bug },
+    ...(isUndone && { isUndone }),
   };
   return new Failure({ ...facts, cause: serializeCause(thrown) }, thrown);
 }
@@ -110,7 +113,8 @@ export function outcomeCodec(results: Codec<unknown>): Codec<unknown> {
     decode(bytes) {
       const rest = new Uint8Array(bytes.subarray(1));
       if (bytes[0] === tags.result) return results.decode(rest);
-      const { code, message, details, cause } = (jsonIn(rest) ?? {}) as Record<string, unknown>;
+      const facts = (jsonIn(rest) ?? {}) as Record<string, unknown>;
+      const { code, message, details, cause, isUndone } = facts;
       if (
         bytes[0] === tags.failure &&
         isErrorCode(code) &&
@@ -118,7 +122,13 @@ export function outcomeCodec(results: Codec<unknown>): Codec<unknown> {
         isErrorDetails(details)
       )
         return new Failure(
-          { code, message, details, cause: cause as StoredValue },
+          {
+            code,
+            message,
+            details,
+            cause: cause as StoredValue,
+            ...(isUndone === true && { isUndone }),
+          },
           deserializeCause(cause),
         );
       throw new MalformedBytesError('neither the result nor the failure of a command');

@@ -143,7 +143,8 @@ export function failureAt(step: Bug, error: unknown, circumstances: FailureConte
   definition._code?.locate?.(error);
   if (definition.onError === 'stop' || codeOf(error) === 'APPLY_FAILED' || isExhaustion(error))
     throw error;
-  if (step === 'apply' && !isBug(error)) return failureOf(problems.apply, error);
+  if (step === 'apply' && !isBug(error))
+    return failureOf(problems.apply, error, undefined, isUndone);
   if (step === 'entry')
     instance.observe?.({
       level: 'warn',

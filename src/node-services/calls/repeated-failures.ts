@@ -1,6 +1,6 @@
-// Runs a command again whose idempotency key has the result STATE_FULL. That error says that
-// nothing was changed, and to try again later. But a partition keeps it like any other result, so
-// every retry with that key would get it for a day, long after there is room again.
+// Runs a command again whose idempotency key has the result STATE_FULL, or an exception after which
+// the command was undone. Nothing was changed then. But a partition keeps these like any other
+// result, so every retry would get them for a day, long after there is room or the bug is mended.
 
 import type { CommitResult, HandleOptions, WriteOptions } from '../../node/shared/index.ts';
 import type { Clock } from '../../ports/clock.ts';
@@ -26,13 +26,13 @@ export function keyedCallOf(
   return { options: options as WriteOptions, idempotencyKey, clock, deadlineMs };
 }
 
-/** The options of a second write, if the first has only found the STATE_FULL of an earlier call. */
+/** The options of a second write, if the first has only found such a failure of an earlier call. */
 export function replacingOptions(
   { options, idempotencyKey, clock, deadlineMs }: KeyedCall,
   { repeated, result, index }: CommitResult,
 ): HandleOptions | undefined {
-  if (!repeated || !(result instanceof Failure) || result.error.code !== 'STATE_FULL')
-    return undefined;
+  if (!repeated || !(result instanceof Failure)) return undefined;
+  if (result.error.code !== 'STATE_FULL' && !result.error.isUndone) return undefined;
   const timeout = deadlineMs && { timeoutMs: Math.max(1, deadlineMs - clock.monotonicMs()) };
   return { ...options, ...timeout, idempotencyKey, _replacedIndex: index };
 }
