@@ -1,8 +1,8 @@
-// Outside its steps, a workflow's function gets the same from `Date` and `Math.random` in every
-// replay, and must not call the random functions of `crypto`.
+// Outside its steps, a workflow's function gets the same from `Date`, `Math.random` and
+// `crypto.randomUUID` in every replay, and must not draw random bytes.
 
 import assert from 'node:assert/strict';
-import { randomUUID } from 'node:crypto';
+import { randomBytes, randomUUID } from 'node:crypto';
 import { type TestContext, test } from 'node:test';
 import {
   defineWorkflow,
@@ -105,7 +105,7 @@ test('a loop of sleeps reaches its deadline', async () => {
 
 test("the time does not go back after a step whose worker's clock is ahead", () => {
   const script = { run: 'w/a', uid: '', stamp: '', length: 0, entries: [], beganAtMs: 1 };
-  const sources = new RunSources({ script }, () => {});
+  const sources = new RunSources({ script, records: { entries: [] } }, () => {});
   sources.noteOutcome({ name: 'a', kind: 'step', state: 'done', size: 0, dueMs: 9, atMs: 3 });
   sources.noteOutcome({ name: 'b', kind: 'sleep', state: 'done', size: 0, atMs: 5 });
   assert.equal(sources.timeMs('Date.now', Date.now), 9);
@@ -133,14 +133,14 @@ test('a new run that calls crypto fails before any step, even if it catches the 
   let stepCount = 0;
   const workflow = defineWorkflow({ name: 'new', concurrency: 1 }, async (flow) => {
     await Promise.resolve()
-      .then(() => randomUUID())
+      .then(() => randomBytes(8).toString('hex'))
       .catch(() => {});
     await flow.step('reserve', () => stepCount++);
   });
   stage.work(workflow);
   await stage.flows.start(workflow, undefined, { id: 'a' });
   const { error } = await reached(stage, [workflow, 'a'], 'failed');
-  assert.match(String(error), /crypto\.randomUUID\(\).*flow\.step/);
+  assert.match(String(error), /crypto\.randomBytes\(\).*flow\.step/);
   assert.equal(stepCount, 0);
 });
 
@@ -152,7 +152,7 @@ test('a child that calls crypto gets stuck, so that its parent is not undone', a
   });
   stage.work(
     order,
-    shipping(() => randomUUID()),
+    shipping(() => randomBytes(8).toString('hex')),
   );
   await stage.flows.start(order, undefined, { id: 'a' });
   await until(stage.cluster, async () => (await stage.flows.list({ status: 'stuck' })).length > 0);
@@ -185,7 +185,7 @@ test('a run that is under way gets stuck at crypto, and goes on with corrected c
   await reached(stage, [good, 'a'], 'waiting');
   await deploy(
     checkout(
-      () => randomUUID(),
+      () => randomBytes(8).toString('hex'),
       () => {},
     ),
   );
@@ -209,9 +209,92 @@ test('a run whose first step was lost with its worker is under way too', async (
   await until(stage.cluster, () => hasBegun);
   await deploy(
     checkout(
-      () => randomUUID(),
+      () => randomBytes(8).toString('hex'),
       () => {},
     ),
   );
   await reached(stage, [hanging, 'lost'], 'stuck');
+});
+
+test('a replay gets the same UUIDs, even if a logger draws one after another outcome', async () => {
+  const seen: string[][] = [];
+  const drawing = (isLogging: boolean) =>
+    defineWorkflow('ids', async (flow) => {
+      if (isLogging) randomUUID();
+      await flow.step('first', () => {});
+      const ids = [randomUUID(), crypto.randomUUID()];
+      seen.push(ids);
+      await flow.waitFor('go');
+      return [...ids, randomUUID()];
+    });
+  const [quiet, logging] = [drawing(false), drawing(true)];
+  stage.work(quiet);
+  const results = [];
+  for (const id of ['a', 'b']) await stage.flows.start(quiet, undefined, { id });
+  for (const id of ['a', 'b']) await reached(stage, [quiet, id], 'waiting');
+  const first = seen.flat().sort();
+  await deploy(logging);
+  for (const id of ['a', 'b']) {
+    await stage.flows.signal(quiet, id, 'go');
+    results.push((await reached(stage, [quiet, id], 'completed')).result as string[]);
+  }
+  assert.deepEqual(results.flatMap((ids) => ids.slice(0, 2)).sort(), first);
+  assert.equal(new Set(results.flat()).size, 6);
+  for (const id of results.flat()) assert.match(id, /^[\da-f]{8}-[\da-f]{4}-4[\da-f]{3}-[89ab]/);
+});
+
+test('a history whose function had the UUIDs of the host gets none', () => {
+  const script = { run: 'w/a', uid: '', stamp: '', length: 1, entries: [], beganAtMs: 1 };
+  const step = { name: 'a', kind: 'step', state: 'done', size: 0, atMs: 3 } as const;
+  const drawAfter = (entry: typeof step & { dueMs?: number }) =>
+    new RunSources({ script, records: { entries: [entry] } }, () => {}).secret(
+      'crypto.randomUUID',
+      randomUUID,
+      randomUUID,
+    );
+  assert.throws(() => drawAfter(step), /another value in each replay/);
+  assert.equal(drawAfter({ ...step, dueMs: 3 }), '93c205da-10c3-450e-b263-fffe773f34f1');
+});
+
+test('a sleep and a timeout count from the time that the function sees', async () => {
+  const auction = defineWorkflow('auction', async (flow, endMs: number) => {
+    const bid = flow.waitFor('bid', { timeout: endMs - Date.now() }).catch(() => {});
+    await Promise.all([bid, flow.sleep('end', endMs - Date.now())]);
+  });
+  const endMs = stage.cluster.timeMs + dayMs;
+  await stage.flows.start(auction, endMs, { id: 'a' });
+  await stage.cluster.advance(dayMs / 2);
+  stage.work(auction);
+  const { steps } = await reached(stage, [auction, 'a'], 'waiting');
+  assert.deepEqual(
+    steps.map(({ dueMs }) => dueMs),
+    [endMs, endMs],
+  );
+});
+
+test('a wait that has timed out gets its whole time again after a retry', async () => {
+  const approval = defineWorkflow('approval', (flow) => flow.waitFor('yes', { timeout: '1h' }));
+  stage.work(approval);
+  await stage.flows.start(approval, undefined, { id: 'a' });
+  await reached(stage, [approval, 'a'], 'waiting');
+  await stage.cluster.advance(dayMs);
+  await reached(stage, [approval, 'a'], 'failed');
+  const retriedMs = stage.cluster.timeMs;
+  await stage.flows.retry(approval, 'a');
+  const { steps } = await reached(stage, [approval, 'a'], 'waiting');
+  assert.ok(Number(steps.at(-1)?.dueMs) >= retriedMs + 3_600_000);
+});
+
+test("a wait counts by the service's clock, whatever that of a worker says", () => {
+  const script = { run: 'w/a', uid: '', stamp: '0', length: 0, entries: [], beganAtMs: 1 };
+  const sources = new RunSources({ script, records: { entries: [] } }, () => {});
+  const fromMs = (kind: 'step' | 'signal', times: { atMs?: number; dueMs?: number }) => {
+    sources.noteOutcome({ name: 'a', kind, state: 'done', size: 0, ...times });
+    return sources.waitsFromMs('sleep');
+  };
+  assert.equal(fromMs('step', { atMs: 10, dueMs: 2 }), 10);
+  assert.equal(fromMs('step', { dueMs: 50 }), undefined);
+  // A signal that arrived while that step ran.
+  assert.equal(fromMs('signal', { atMs: 20 }), undefined);
+  assert.equal(fromMs('signal', { atMs: 60 }), 60);
 });

@@ -105,7 +105,7 @@ export class Invocation {
   /** The tasks that nothing awaited when their outcomes came. */
   readonly #unawaited: RequestedTask[] = [];
   #kindMismatch: string | undefined;
-  /** Why the run is stuck, if its function has called a random function of `crypto`. */
+  /** Why the run is stuck, if its function has drawn random bytes of `crypto`. */
   #refusedDraw: string | undefined;
 
   constructor(replay: Replayed, searched?: ExtraItems) {
@@ -192,6 +192,7 @@ export class Invocation {
       pendingResult,
       round: this.#tracer.round,
       historyLength: this.seenLength,
+      fromMs: task.wait?.afterMs === undefined ? undefined : this.#sources.waitsFromMs(task.kind),
     };
     const { first, entry } = this.records.get(task.name) ?? {};
     this.open.set(task.name, asked);

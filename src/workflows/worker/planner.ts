@@ -138,7 +138,8 @@ export class Planner {
   #recordWaits(): void {
     const { hold, unsaved, steps } = this.#parts;
     for (const task of this.#invocation.tasksToStart) {
-      const { name, kind, wait, undo } = task;
+      const { name, kind, undo } = task;
+      const wait = task.wait && withEnd(task.wait, this.#invocation.open.get(name)?.fromMs);
       const inherited = hasRule(hold.version, 'requeuesSignals')
         ? undefined
         : this.#invocation.signalWaits.loans.passOn(task);
@@ -221,3 +222,12 @@ export class Planner {
 function aborted(message: string): KommanderError {
   return new KommanderError(message, { code: 'ABORTED' });
 }
+
+/** A duration counts from the run's time, which the function may have used to compute it. */
+function withEnd(wait: Wait, fromMs: number | undefined): Wait {
+  const { afterMs, ...rest } = wait;
+  if (afterMs === undefined || fromMs === undefined) return wait;
+  return { ...rest, dueMs: Math.min(fromMs + afterMs, 2 ** 50) };
+}
+
+type Wait = NonNullable<Task['wait']>;
