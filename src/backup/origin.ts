@@ -70,8 +70,8 @@ export interface Origin {
   surveyMembers(): Promise<number>;
   /** Whether the base may have a state that the cluster has discarded since. */
   isOutdated(base: Base): boolean;
-  /** Whether the entries after the base, up to `index`, include some that ran under other code. */
-  endsWithEdit(base: Base, index: LogIndex): boolean;
+  /** Whether a command of the base's service has been edited since, without a new version. */
+  predatesEdit(base: Base): boolean;
   /** The versions of the partitions of services, as far as any member reports them. */
   versions(signal: AbortSignal): Promise<ReadonlyMap<PartitionId, ServiceVersion>>;
   /** The position of partition 0, the system partition. */

@@ -129,7 +129,7 @@ export function beginNeededUploads(chain: Chain, cut: TakenCut): Upload[] {
     .filter(({ partitionId: id, rangeVersion }) => {
       const base = chain.bases.get(id);
       if (base?.rangeVersion !== rangeVersion || chain.brokenPartitions.has(id)) return true;
-      return chain.origin.endsWithEdit(base, cut.indexes.get(id) ?? 0);
+      return chain.origin.predatesEdit(base);
     })
     .map(({ partitionId }) => beginUpload(chain, cut, partitionId));
 }

@@ -8,7 +8,6 @@ import { connectedIds } from '../node/peers/index.ts';
 import { hasReplica, isEditable, ofPartition } from '../node/replica/index.ts';
 import { editedSince } from '../node/shared/index.ts';
 import type { PartitionId } from '../ports/wal.ts';
-import type { LogIndex } from '../raft/types.ts';
 import { timestampWallMs } from '../time/timestamp.ts';
 import { noteRepair, repairTimestamp } from './member-survey.ts';
 import type { Continuous } from './state.ts';
@@ -31,16 +30,13 @@ export function ownCodeTag(
   return own.findLast((each) => version === 0 || each.version === version)?.tag;
 }
 
-/** Whether the entries up to `index` include some of other code than the base's. */
-export function endsWithEdit(api: Api, { partitionId, name }: Base, index: LogIndex): boolean {
-  const { partitions, edits } = api.replicas;
+/** Whether a command was edited since the base. Only a mark shows an edit that was taken back. */
+export function predatesEdit({ replicas }: Api, { partitionId, name, content }: Base): boolean {
+  const { marks, tags } = replicas.edits;
+  if (content.kind === 'state' && content.machineIndex < (marks.get(partitionId)?.index ?? 0))
+    return true;
   const tag = codeTagIn(name);
-  if (
-    tag === undefined ||
-    index <= (partitions.get(partitionId)?.applyState.restoreThroughIndex ?? 0)
-  )
-    return false;
-  return editedSince(tag, ofPartition(api.replicas, partitionId, edits.tags)) !== undefined;
+  return !!tag && editedSince(tag, ofPartition(replicas, partitionId, tags)) !== undefined;
 }
 
 /**

@@ -22,7 +22,7 @@ import {
 } from '../node/shared/index.ts';
 import type { NodeId } from '../ports/transport.ts';
 import type { PartitionId } from '../ports/wal.ts';
-import { endsWithEdit, noteDeployment, ownCodeTag } from './code-changes.ts';
+import { noteDeployment, ownCodeTag, predatesEdit } from './code-changes.ts';
 import { takeCut } from './cut.ts';
 import { entriesIn } from './entries.ts';
 import { isOutdated, longestKeepMs, sourceTag, surveyMembers } from './member-survey.ts';
@@ -53,7 +53,7 @@ export function originOf(api: Api, continuous: Continuous): Origin {
       noteDeployment(api, continuous, base);
       return isOutdated(api, continuous, base);
     },
-    endsWithEdit: (base, index) => endsWithEdit(api, base, index),
+    predatesEdit: (base) => predatesEdit(api, base),
     versions: (signal) => serviceVersions(api, signal),
     // The log position of partition 0, the system partition.
     systemPosition() {

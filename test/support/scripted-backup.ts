@@ -98,7 +98,7 @@ export function originOf(script: Omit<Script, 'clock'> & { readonly clock: Clock
     isForeignName: () => false,
     surveyMembers: async () => 0,
     isOutdated: () => false,
-    endsWithEdit: () => false,
+    predatesEdit: () => false,
     versions: async () => new Map(),
     systemPosition: () => ({ index: 1, term: 1, timestamp: now(), gaps: [] }),
     takeCut: async () => ({ map, indexes: new Map([[1, timesMs.length]]), timestamp: now() }),

@@ -3,7 +3,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { afterKillLimits } from '../../../src/node-backup/code-changes.ts';
-import { dateOf, restoredAt, settingsFor } from '../../support/continuous-backups.ts';
+import { dateOf, fickleStore, restoredAt, settingsFor } from '../../support/continuous-backups.ts';
 import {
   edited,
   former,
@@ -51,6 +51,21 @@ test('each point after an edit restores under the new code, and one before it ne
       /^the code of the commands in version 1 .* since the recovery point.*Start the former code once,/,
   });
   assert.equal(await restoredBalance(store, former, before), 1_000);
+});
+
+test('an edit that was taken back before the store saw it is not replayed either', async () => {
+  const store = fickleStore();
+  await using cluster = await backedUp(store, 1, former);
+  await cluster.close('a');
+  store.isAway = true;
+  await cluster.start('a', edited);
+  await cluster.deposit('a');
+  await cluster.close('a');
+  store.isAway = false;
+  await cluster.start('a', former);
+  assert.equal(await cluster.deposit('a'), 2_950);
+  await cluster.close('a');
+  assert.equal(await restoredBalance(store, former), 2_950);
 });
 
 for (const end of ['close', 'crash'] as const)
