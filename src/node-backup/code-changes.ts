@@ -27,7 +27,8 @@ export function ownCodeTag(
   version: number,
 ): string | undefined {
   const own = ofPartition(api.replicas, partitionId, api.replicas.edits.tags);
-  return own.findLast((each) => version === 0 || each.version === version)?.tag;
+  const found = own.findLast((each) => version === 0 || each.version === version);
+  return found?.isFrozen ? undefined : found?.tag;
 }
 
 /** Whether a command was edited since the base. Only a mark shows an edit that was taken back. */

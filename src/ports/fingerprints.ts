@@ -9,6 +9,10 @@ export interface Fingerprint {
   /** A hash of its syntax. A minifier rewrites that, so it says nothing about another form. */
   readonly syntax: string;
   readonly isMinified: boolean;
+  /** It is of a first build, which stands for the code that ran before the service was frozen. */
+  readonly isFrozen: boolean;
+  /** How many names from outside it uses. A minifier may put their values in their places. */
+  readonly outsideCount: number;
   /** The operators of its arithmetic, which a minifier keeps. */
   readonly operators: string;
   /** Likewise its numbers and the names of properties, as the bits of a set in hexadecimal. */
@@ -39,11 +43,17 @@ export function fingerprintsIn(
 }
 
 export function isEdited(one: Fingerprint, other: Fingerprint): boolean {
-  if (one.isMinified === other.isMinified) return one.syntax !== other.syntax;
-  const [plain, minified] = one.isMinified ? [other, one] : [one, other];
-  // A minifier may bring in the values of constants, so its words may be more.
-  const lost = BigInt(`0x${plain.words}`) & ~BigInt(`0x${minified.words}`);
-  return lost !== 0n || plain.operators !== minified.operators;
+  // Builds have exact ids.
+  if (one.syntax === other.syntax || (one.isFrozen && other.isFrozen)) return false;
+  const isSameForm = one.isMinified === other.isMinified;
+  const isInlined = one.outsideCount !== other.outsideCount;
+  if (isSameForm && !(one.isMinified && isInlined)) return true;
+  // A minifier loses no word and no operator, but what it inlines may bring more.
+  const isOneFuller = isSameForm ? one.outsideCount < other.outsideCount : one.isMinified;
+  const [fuller, barer] = isOneFuller ? [one, other] : [other, one];
+  if ((BigInt(`0x${barer.words}`) & ~BigInt(`0x${fuller.words}`)) !== 0n) return true;
+  if (!isInlined) return barer.operators !== fuller.operators;
+  return barer.operators.split('').some((sign) => !fuller.operators.includes(sign));
 }
 
 /**

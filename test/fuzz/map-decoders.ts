@@ -1,7 +1,6 @@
 // The decoders that are described by codecs: the partition map, its entries in logs, and the calls
 // between nodes.
 
-import { codeRecordCodec, codeReportCodec } from '../../src/node/shared/formats/code-record.ts';
 import { bundleCodec } from '../../src/backup/bundles.ts';
 import { layoutCodec, recordCodec } from '../../src/backup/format.ts';
 import { type Codec, decode, encode } from '../../src/base/codec.ts';
@@ -31,6 +30,7 @@ import { demandTopic } from '../../src/node/replica/services/steps/demands.ts';
 import { agesCodec } from '../../src/node/replica/sessions/ages.ts';
 import { noticesCodec } from '../../src/node/replica/sleep/pulses.ts';
 import { newMemoryWatch } from '../../src/node/replica/state/memory.ts';
+import { codeRecordCodec, codeReportCodec } from '../../src/node/shared/formats/code-record.ts';
 import { membersRecordCodec } from '../../src/node/shared/formats/earlier-members.ts';
 import { holdsCodec } from '../../src/node/shared/formats/holds.ts';
 import { logMarksCodec } from '../../src/node/shared/formats/log-marks.ts';
@@ -189,6 +189,8 @@ export const mapDecoders: readonly Decoder[] = [
           command: 'buy',
           syntax: 'abc',
           isMinified: false,
+          isFrozen: false,
+          outsideCount: 1,
           operators: '+',
           words: '80',
         },

@@ -41,6 +41,10 @@ export const sqliteWallets = {
   edited: inSqlite((db, cents) => add(db, cents - 50)),
 };
 
+export function inSqliteWithFee(fee: number): Wallet {
+  return inSqlite((db, cents) => add(db, cents - fee));
+}
+
 /** The partition of a wallet that is the option `stateMachine`. */
 export const walletId = 1;
 

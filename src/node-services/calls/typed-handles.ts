@@ -42,9 +42,9 @@ import { TableReader } from '../../services/table/reader.ts';
 import type { SendingCommand } from '../state.ts';
 import { type Timing, withQueryTimeLimit } from './call-time.ts';
 import type { Direct } from './direct.ts';
-import { keyedCallOf, replacingOptions } from './repeated-failures.ts';
 import type { MachineKeys } from './machine-keys.ts';
 import { outcomeFinder } from './outcomes.ts';
+import { keyedCallOf, replacingOptions } from './repeated-failures.ts';
 
 /**
  * What a typed handle needs of its node. It has no access to the node's internals, because they may

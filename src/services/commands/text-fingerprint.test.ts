@@ -9,7 +9,7 @@ import { textFingerprint } from './text-fingerprint.ts';
 function fingerprintOf(text: string): Fingerprint {
   const found = textFingerprint(text);
   assert.ok(found, text);
-  return { version: 1, command: 'pay', ...found };
+  return { version: 1, command: 'pay', isFrozen: false, ...found };
 }
 
 const differ = (one: string, other: string) => isEdited(fingerprintOf(one), fingerprintOf(other));
@@ -39,6 +39,7 @@ test('a fingerprint never changes, because nodes store and exchange it', () => {
   assert.deepEqual(textFingerprint(withdraw), {
     syntax: 'tax3XIzM/McE',
     isMinified: false,
+    outsideCount: 1,
     operators: '+-',
     words: '1018004000520800010200000280010',
   });
@@ -93,6 +94,19 @@ test("a minifier's next build is no edit, and neither is its first", () => {
   assert.ok(!differ(minified(withdraw.replace('FEE', '50')), withdraw));
   for (const [from, to] of edits)
     assert.ok(differ(withdraw, minified(withdraw.replace(from, to))), to);
+});
+
+test('a minifier may begin to inline a helper, and lose nothing', () => {
+  const calling = '(e,t)=>e.cents+=t-n(t)';
+  assert.ok(!differ(calling, '(e,t)=>e.cents+=t-Math.round(3*t/100)'));
+  assert.ok(!differ('(s, c) => (s.cents += c - fee(c))', '(e,t)=>e.cents+=t-Math.round(3*t/100)'));
+  for (const edited of ['(e,t)=>e.cents+=t', '(e,t)=>e.euros+=t-5', '(e,t)=>e.cents+=t-r*n(t)'])
+    assert.ok(differ(calling, edited), edited);
+});
+
+test('a short property and a global function count in a plain text', () => {
+  assert.ok(differ('(s) => s.n * RATES.eu', '(s) => s.n * RATES.us'));
+  assert.ok(differ('(s) => encodeURI(s.n)', '(s) => encodeURIComponent(s.n)'));
 });
 
 test('a function without a text has no fingerprint', () => {

@@ -11,8 +11,8 @@ const wordBits = 128;
 const arithmetic = /^(\*\*|[-+*/%])(?:=|\+|-)?$/;
 /** No bundler renames these, and one in place of another is an edit. */
 const builtIns =
-  /^(?:Array|BigInt|Boolean|Date|JSON|Map|Math|Number|Object|Set|String|parseFloat|parseInt)$/;
-/** A bundler gives the exports of other modules such short names, anew in each build. */
+  /^(?:Array|BigInt|Boolean|Date|Infinity|JSON|Map|Math|NaN|Number|Object|Set|String|(?:de|en)codeURI(?:Component)?|isFinite|isNaN|parseFloat|parseInt|undefined)$/;
+/** A minifier gives the exports of other modules such short names, anew in each build. */
 const mangledLengthMax = 2;
 /** The fields of nodes that tell only how something is spelt. */
 const spellingFields = new Set(['start', 'end', 'raw', 'shorthand', 'method', 'computed', 'tail']);
@@ -21,6 +21,7 @@ const spellingFields = new Set(['start', 'end', 'raw', 'shorthand', 'method', 'c
 type Scope = ReadonlyMap<string, object>;
 
 interface Reading {
+  readonly isMinified: boolean;
   /** The variables of the function, and the names from outside it, as they first occur. */
   readonly numbers: Map<object | string, number>;
   readonly operators: Set<string>;
@@ -30,16 +31,23 @@ interface Reading {
 /** Undefined for a function without a text, such as a bound one. */
 export function textFingerprint(
   text: string,
-): Omit<Fingerprint, 'version' | 'command'> | undefined {
+): Omit<Fingerprint, 'version' | 'command' | 'isFrozen'> | undefined {
   const found = functionIn(`(${text})`) ?? functionIn(`({${text}})`);
   if (found === undefined) return undefined;
-  const reading: Reading = { numbers: new Map(), operators: new Set(), words: new Set() };
+  const isMinified = !/\s\(?$/.test(found.source.slice(0, found.node.body.start));
+  const reading: Reading = {
+    isMinified,
+    numbers: new Map(),
+    operators: new Set(),
+    words: new Set(),
+  };
   const syntax = JSON.stringify(shapeOf(reading, found.node, new Map()));
   let words = 0n;
   for (const word of reading.words) words |= 1n << BigInt(crc32(word) % wordBits);
   return {
     syntax: hash('sha256', syntax, 'base64').slice(0, 12),
-    isMinified: !/\s\(?$/.test(found.source.slice(0, found.node.body.start)),
+    isMinified,
+    outsideCount: [...reading.numbers.keys()].filter((each) => typeof each === 'string').length,
     operators: [...reading.operators].sort().join(''),
     words: words.toString(16),
   };
@@ -70,7 +78,7 @@ function shapeOf(reading: Reading, node: AnyNode, outer: Scope): unknown {
   const shape = (child: AnyNode): unknown => shapeOf(reading, child, scope);
   const statements = (list: readonly AnyNode[]): unknown[] =>
     list.flatMap((each) => (each.type === 'EmptyStatement' ? [] : (shape(each) as unknown[])));
-  const outside = outsideNameOf(node, scope);
+  const outside = outsideNameOf(reading, node, scope);
   if (outside !== undefined) return numberOf(reading, outside);
   if (isFunction(node)) {
     const parameters = node.params.map(shape);
@@ -95,7 +103,7 @@ function shapeOf(reading: Reading, node: AnyNode, outer: Scope): unknown {
       return [node.quasis.map(({ value }) => value.cooked), node.expressions.map(shape)];
     case 'MemberExpression': {
       const name = nameOf(node.property, node.computed);
-      if (name !== undefined && !isOutside(node, scope)) reading.words.add(name);
+      if (name !== undefined && !isOutside(reading, node, scope)) reading.words.add(name);
       return ['.', shape(node.object), name ?? [shape(node.property)], node.optional];
     }
     case 'Property':
@@ -123,7 +131,7 @@ function otherShapeOf(reading: Reading, node: AnyNode, scope: Scope): unknown {
   )
     return 'undefined';
   // So esbuild keeps the name of a function, which is that of a variable.
-  if (node.type === 'CallExpression' && outsideNameOf(node.callee, scope) === '__name')
+  if (node.type === 'CallExpression' && outsideNameOf(reading, node.callee, scope) === '__name')
     return node.arguments[0] && shapeOf(reading, node.arguments[0], scope);
   // A minifier computes what has only constants, so its numbers and operators are no words.
   const inner = isConstant(node)
@@ -154,9 +162,9 @@ function numberOf({ numbers }: Reading, variable: object | string): number {
  * The name of something outside the function, in each form that a bundler gives an import: `name`,
  * `module.n` and `(0, module.name)`.
  */
-function outsideNameOf(node: AnyNode, scope: Scope): string | undefined {
+function outsideNameOf(reading: Reading, node: AnyNode, scope: Scope): string | undefined {
   if (node.type === 'Identifier') {
-    const isKnown = scope.has(node.name) || builtIns.test(node.name) || node.name === 'undefined';
+    const isKnown = scope.has(node.name) || builtIns.test(node.name);
     return isKnown ? undefined : node.name;
   }
   const [zero, callee] =
@@ -164,17 +172,18 @@ function outsideNameOf(node: AnyNode, scope: Scope): string | undefined {
   const member = zero?.type === 'Literal' ? callee : node;
   if (member?.type !== 'MemberExpression' || member.object.type !== 'Identifier') return undefined;
   const [module, name] = [
-    outsideNameOf(member.object, scope),
+    outsideNameOf(reading, member.object, scope),
     nameOf(member.property, member.computed),
   ];
   if (module === undefined || name === undefined) return undefined;
-  return member !== node || name.length <= mangledLengthMax ? `${module}.${name}` : undefined;
+  const isMangled = reading.isMinified && name.length <= mangledLengthMax;
+  return member !== node || isMangled ? `${module}.${name}` : undefined;
 }
 
 /** Whether a chain of properties begins outside the function. A bundler may put its value there. */
-function isOutside({ object }: MemberExpression, scope: Scope): boolean {
-  if (object.type === 'MemberExpression') return isOutside(object, scope);
-  return outsideNameOf(object, scope) !== undefined;
+function isOutside(reading: Reading, { object }: MemberExpression, scope: Scope): boolean {
+  if (object.type === 'MemberExpression') return isOutside(reading, object, scope);
+  return outsideNameOf(reading, object, scope) !== undefined;
 }
 
 /** Undefined for a property whose name is computed. */

@@ -154,7 +154,7 @@ function invalidStored(value: unknown, path: string): TypeError {
   return new TypeError(
     isObject(value)
       ? `${call.name} would store an invalid Date at ${path}. Check what it is made of, or store null`
-      : `${call.name} would store NaN at ${path}. If a stored record lacks a new field, give it a default, as in (record.points ?? 0) + 1, or set it in migrate; for a missing number, store null`,
+      : `${call.name} would store NaN at ${path}. If a stored record lacks a new field, give it a default, as in (record.points ?? 0) + 1, or set it in migrate; for a missing number, store null. If a record that is copied has NaN already, correct it in migrate`,
   );
 }
 

@@ -10,6 +10,7 @@ import type { FrameItem } from '../../../src/ports/transport.ts';
 import {
   edited,
   former,
+  inSqliteWithFee,
   sqliteWallets,
   type Wallet,
   type Wallets,
@@ -36,14 +37,12 @@ async function balances(cluster: Wallets, nodeIds: string): Promise<number[]> {
   return found;
 }
 
-/** The leader "a" acknowledges a deposit that "b" and "c" have stored, and not applied. */
-async function depositUnheard(cluster: Wallets): Promise<void> {
+/** The leader "a" acknowledges a deposit that "b" and "c" have stored. They hear of no commit. */
+async function depositUntold(cluster: Wallets): Promise<void> {
   await cluster.makeLeader('a', walletId);
   await cluster.run(electionMs);
-  const { commitIndex } = must(
-    cluster.seat('a').layers?.replicas.partitions.get(walletId),
-    'it leads',
-  ).raft.log;
+  const partition = cluster.seat('a').layers?.replicas.partitions.get(walletId);
+  const { commitIndex } = must(partition, 'it leads').raft.log;
   const tellsCommit = (item: FrameItem): boolean =>
     item.kind === 'raft' &&
     item.partitionId === walletId &&
@@ -51,6 +50,11 @@ async function depositUnheard(cluster: Wallets): Promise<void> {
     item.message.leaderCommit > commitIndex;
   cluster.network.dropWhen(({ frame }) => frame.items.some(tellsCommit));
   await cluster.deposit('a');
+}
+
+/** Likewise, and then all links are cut. */
+async function depositUnheard(cluster: Wallets): Promise<void> {
+  await depositUntold(cluster);
   cluster.isolate(['a'], 'cut');
   cluster.isolate(['b'], 'cut');
   cluster.network.dropWhen(undefined);
@@ -95,6 +99,29 @@ for (const [where, codes] of [
   });
 
 test('a member that stops before it has the state of a peer does not run the entries later', async () => {
+  const largeOnes = walletWith((state, cents) => (state.cents += cents > 100 ? cents - 50 : cents));
+  await using cluster = wallets();
+  await cluster.startAll('abc', former);
+  await cluster.deposit('c', 10);
+  await cluster.run(1_000);
+  // It replays that deposit, and so has a state to store when it is closed.
+  const acceptOutcomesUntil = new Date(cluster.time.wallMs()).toISOString();
+  await cluster.crash('c');
+  await cluster.deposit('a');
+  await cluster.closeAll('ab');
+  await cluster.startAll('ab', largeOnes);
+  await cluster.deposit('a');
+  await cluster.start('c', largeOnes, { acceptOutcomesUntil });
+  await cluster.until(() => cluster.logged('c').includes('replica-needs-state'), 'it skips');
+  cluster.isolate(['c'], 'cut');
+  await cluster.close('c');
+  assert.ok(!cluster.logged('c').includes('replica-rebuilt'));
+  cluster.network.heal();
+  await cluster.start('c', largeOnes);
+  assert.equal(await cluster.balance('c'), 1_960);
+});
+
+test('a member gets no entry before it knows which ones it must not run', async () => {
   await using cluster = wallets();
   await cluster.startAll('abc', former);
   await cluster.deposit('c');
@@ -103,14 +130,54 @@ test('a member that stops before it has the state of a peer does not run the ent
   await cluster.closeAll('ab');
   await cluster.startAll('ab', edited);
   await cluster.deposit('a');
+  cluster.network.dropWhen(({ frame }) =>
+    frame.items.some((item) => item.kind === 'call' && item.topic === 'edit-marks'),
+  );
   await cluster.start('c', edited);
-  await cluster.until(() => cluster.logged('c').includes('replica-needs-state'), 'it skips');
-  cluster.isolate(['c'], 'cut');
-  await cluster.close('c');
-  assert.ok(!cluster.logged('c').includes('replica-rebuilt'));
-  cluster.network.heal();
-  await cluster.start('c', edited);
+  assert.equal(await cluster.balance('c'), 1_000);
+  cluster.network.dropWhen(undefined);
   assert.equal(await cluster.balance('c'), 2_950);
+});
+
+test("a new member gets no snapshot of a database from before its leader's start", async (t) => {
+  const directory = temporaryDirectory(t);
+  await using cluster = wallets({ firstMembers: 1 }, (id) => ({
+    stateDirectory: join(directory, id),
+  }));
+  const [before, after] = [inSqliteWithFee(0), inSqliteWithFee(50)];
+  const through = { join: [cluster.seat('a').endpoint] };
+  await cluster.start('a', before);
+  await cluster.deposit('a');
+  await cluster.close('a');
+  await cluster.start('a', before);
+  await cluster.start('b', before, through);
+  assert.equal(await cluster.balance('b'), 1_000);
+  await cluster.deposit('b');
+  await cluster.run(1_000);
+  await cluster.closeAll('ba');
+  await cluster.start('a', after);
+  await cluster.start('b', after, through);
+  await cluster.makeLeader('b', walletId);
+  await cluster.start('c', after, through);
+  assert.deepEqual(await balances(cluster, 'abc'), [2_000, 2_000, 2_000]);
+});
+
+test('a closing node that learns of a commit too late takes the state of a peer', async () => {
+  await using cluster = wallets();
+  await cluster.startAll('abc', former);
+  await cluster.deposit('c');
+  await depositUntold(cluster);
+  const { layers, disk } = cluster.seat('c');
+  disk.hold();
+  const closing = cluster.node('c').close();
+  await cluster.until(() => layers?.node.isDrained === true, 'it applies no more');
+  cluster.network.dropWhen(undefined);
+  await cluster.run(electionMs / 2);
+  disk.release();
+  await cluster.drive(closing);
+  await cluster.closeAll('cab');
+  await cluster.startAll('abc', edited);
+  assert.deepEqual(await balances(cluster, 'abc'), [2_000, 2_000, 2_000]);
 });
 
 test('without an edit, a member that was down catches up from the log', async () => {
@@ -305,7 +372,10 @@ test('nodes with other code that meet late exchange no entry, and say so', async
   await assert.rejects(cluster.drive(cluster.node('c').waitForReady({ timeoutMs: 1_000 })));
   const [finding] = (await cluster.drive(cluster.node('a').explain())).findings;
   assert.equal(finding?.cause, 'code-edited');
-  assert.deepEqual(finding.evidence, ['a', 'b'].map((id) => `${id} and c differ in deposit in version 1 of the service`));
+  assert.deepEqual(
+    finding.evidence,
+    ['a', 'b'].map((id) => `${id} and c differ in deposit in version 1 of the service`),
+  );
 });
 
 test('an added command is no edit, and the commands of `command` and of a spread are compared', async () => {

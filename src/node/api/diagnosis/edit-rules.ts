@@ -34,7 +34,7 @@ export function editFindings({ edits }: Facts): Finding[] {
       'the nodes have different commands in one version of a service, so some of its replicas do not work together',
     evidence: few([...new Set(differences)]),
     nextStep:
-      'Restart the nodes that have the wrong code with that of the others. To change a command while the cluster runs, use `kommander freeze` or a new version.',
+      'Restart the nodes that have the wrong code with that of the others. To change a command while the cluster runs, write a new version, or run `kommander freeze` before the edit and again after it.',
   };
   return [finding];
 }

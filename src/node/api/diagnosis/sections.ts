@@ -2,8 +2,6 @@
 // them (`inquiry.ts`), so a new fact is a new row here. The format of a released section must not
 // change.
 
-import { editReport, editReportCodec } from './edit-rules.ts';
-import type { EditReport } from './facts.ts';
 import { type Codec, flag, list, optional, record, text, whole } from '../../../base/codec.ts';
 import { memberCountMax } from '../../../base/node-limits.ts';
 import { waitAtMost } from '../../../base/wait-unless.ts';
@@ -14,8 +12,10 @@ import { logExtents, recentlyUnreached, reviewStranded } from '../../replica/ind
 import type { NodeReport, ReplicaReport, StateReport } from '../../shared/index.ts';
 import type { Api } from '../state/context.ts';
 import { certificateReport, certificateReportCodec } from './certificate-report.ts';
+import { editReport, editReportCodec } from './edit-rules.ts';
 import type {
   CertificateReport,
+  EditReport,
   FrameReport,
   IncidentReport,
   ServiceReport,

@@ -47,7 +47,7 @@ export function uncheckedReplay(
       : [
           'If the other members already answer commands with this code, empty this data directory instead, and readmit the node',
         ]),
-    `Or let these commands run under this code, with the option acceptOutcomesUntil: '${until}' (a server has the flag --accept-outcomes-until)`,
+    `Or let these commands run under this code${isRestored ? ', which is safe if you have only added or removed others' : ''}, with the option acceptOutcomesUntil: '${until}' (a server has the flag --accept-outcomes-until)`,
     ...(settings.nodeId === developmentId
       ? ['While you develop, you can also delete the data directory']
       : []),
@@ -65,7 +65,7 @@ export function otherCodeBeside(
 ): KommanderError {
   const acceptCode = acceptanceOf(edits.codeId, report.codeId);
   return new KommanderError(
-    `this node has other code for ${editText(differences)} than "${peer}", which is running, so their replicas would give other results. No data was changed. Start this node with the code of "${peer}". To change a command while the cluster runs, use kommander freeze or a new version; otherwise close all nodes, and then start them all with the new code. If the commands do the same, as after a change of the bundler, give the new nodes the option acceptCode: '${acceptCode}' (a server has the flag --accept-code)`,
+    `this node has other code for ${editText(differences)} than "${peer}", which is running, so their replicas would give other results. No data was changed. Start this node with the code of "${peer}". To change a command while the cluster runs, write a new version, or run kommander freeze before the edit and again after it; otherwise close all nodes, and then start them all with the new code. If the commands do the same, and only a bundler has rewritten them, give the new nodes the option acceptCode: '${acceptCode}' (a server has the flag --accept-code)`,
     { code: 'APPLY_FAILED', details: { partitionId: 0, peer, acceptCode } },
   );
 }

@@ -77,7 +77,7 @@ export function storeEdits(replicas: Replicas, isClosed = false): void {
   const all = new Map([...former.fingerprints, ...own].map((each) => [commandKeyOf(each), each]));
   for (const id of marks.keys()) if (isRetired(replicas.cluster.map, id)) marks.delete(id);
   const fingerprints = [...all.values()].slice(-fingerprintsMax);
-  const applied = isClosed ? behindCommit(replicas) : [];
+  const applied = isClosed ? appliedIndexes(replicas) : [];
   const record = {
     codeId,
     fingerprints,
@@ -91,12 +91,11 @@ export function storeEdits(replicas: Replicas, isClosed = false): void {
   store(replicas, metaKeys.code, encode(codeRecordCodec, record));
 }
 
-function behindCommit({ partitions }: Replicas): EditMark[] {
-  return [...partitions.values()].flatMap(({ id: partitionId, versionState, applyState, raft }) =>
-    versionState !== undefined && applyState.lastApplied < raft.log.commitIndex
-      ? { partitionId, index: applyState.lastApplied }
-      : [],
-  );
+/** Also those that have applied all, because the node takes entries until its last write. */
+function appliedIndexes({ partitions }: Replicas): EditMark[] {
+  return [...partitions.values()]
+    .filter(({ versionState }) => versionState !== undefined)
+    .map(({ id: partitionId, applyState }) => ({ partitionId, index: applyState.lastApplied }));
 }
 
 /**

@@ -54,7 +54,7 @@ export interface CodeRecord {
   readonly fingerprints: readonly MachineFingerprint[];
   /** The node was closed, and has run no command beyond its stored commit indexes. */
   readonly isClosed: boolean;
-  /** Then also the replicas that had applied less, each with its last stored index. */
+  /** Then the last stored index that each replica of a service has applied. */
   readonly applied: readonly EditMark[];
   readonly marks: readonly OwnMark[];
   /** Only a directory that was restored, and has not been started yet, has any. */
@@ -92,6 +92,8 @@ export const fingerprintsCodec: Codec<readonly MachineFingerprint[]> = list(
     command: text,
     syntax: text,
     isMinified: flag,
+    isFrozen: flag,
+    outsideCount: whole,
     operators: text,
     words: hexadecimal,
   }),
@@ -169,7 +171,7 @@ export function acceptanceOf(...codeIds: readonly [string, string]): string {
 }
 
 /** Sums up one version of one service, briefly enough for the name of a backup's object. */
-export interface CodeTag extends Pick<MachineFingerprint, 'machine' | 'version'> {
+export interface CodeTag extends Pick<MachineFingerprint, 'machine' | 'version' | 'isFrozen'> {
   /** The version, `m` if it is minified or else `p`, and a hash. */
   readonly tag: string;
 }
@@ -178,11 +180,11 @@ export interface CodeTag extends Pick<MachineFingerprint, 'machine' | 'version'>
 export function codeTagsOf(fingerprints: readonly MachineFingerprint[]): CodeTag[] {
   const groups = Map.groupBy(fingerprints, ({ machine, version }) => `${version} ${machine}`);
   return Array.from(groups.values(), (commands) => {
-    const { machine, version } = commands[0] as MachineFingerprint;
+    const { machine, version, isFrozen } = commands[0] as MachineFingerprint;
     const form = commands.some(({ isMinified }) => isMinified) ? 'm' : 'p';
     // A restored service may be given another name.
     const id = codeIdOf(commands.map((each) => ({ ...each, machine: '' })));
-    return { machine, version, tag: `${version}${form}${id.slice(0, 10)}` };
+    return { machine, version, isFrozen, tag: `${version}${form}${id.slice(0, 10)}` };
   });
 }
 
