@@ -236,7 +236,7 @@ test('a replay gets the same UUIDs, even if a logger draws one after another out
   await deploy(logging);
   for (const id of ['a', 'b']) {
     await stage.flows.signal(quiet, id, 'go');
-    results.push((await reached(stage, [quiet, id], 'completed')).result as string[]);
+    results.push((await reached(stage, [quiet, id], 'completed')).result);
   }
   assert.deepEqual(results.flatMap((ids) => ids.slice(0, 2)).sort(), first);
   assert.equal(new Set(results.flat()).size, 6);
@@ -297,4 +297,18 @@ test("a wait counts by the service's clock, whatever that of a worker says", () 
   // A signal that arrived while that step ran.
   assert.equal(fromMs('signal', { atMs: 20 }), undefined);
   assert.equal(fromMs('signal', { atMs: 60 }), 60);
+});
+
+test('a sleep that limits a step leaves it its time, also after a wait for a worker', async () => {
+  const answer = Promise.withResolvers<string>();
+  const limited = defineWorkflow('limited', (flow) =>
+    Promise.race([flow.sleep('limit', '1h'), flow.step('charge', () => answer.promise)]),
+  );
+  await stage.flows.start(limited, undefined, { id: 'a' });
+  await stage.cluster.advance(dayMs);
+  stage.work(limited);
+  await reached(stage, [limited, 'a'], 'running');
+  await stage.cluster.advance(2_000);
+  answer.resolve('charged');
+  assert.equal((await reached(stage, [limited, 'a'], 'completed')).result, 'charged');
 });

@@ -184,6 +184,17 @@ export class Invocation {
     return this.signalWaits.stuckReason ?? this.guards.stuckReason();
   }
 
+  /**
+   * From when the duration of an open wait counts; undefined if from its write. A wait that begins
+   * together with a step may limit it, as in a race, and the step begins only now.
+   */
+  waitsFromMs(name: string): number | undefined {
+    const { fromMs, round = 0 } = this.open.get(name) ?? {};
+    if (fromMs === undefined) return undefined;
+    const effect = this.effects.findLast((each) => each.round <= round);
+    return effect?.round === round ? undefined : fromMs;
+  }
+
   /** Opens a task. The execution does so for undos. */
   add(task: Task): RequestedTask {
     const pendingResult = this.#tracer.newPendingResult();

@@ -139,7 +139,7 @@ export class Planner {
     const { hold, unsaved, steps } = this.#parts;
     for (const task of this.#invocation.tasksToStart) {
       const { name, kind, undo } = task;
-      const wait = task.wait && withEnd(task.wait, this.#invocation.open.get(name)?.fromMs);
+      const wait = task.wait && withEnd(task.wait, this.#invocation.waitsFromMs(name));
       const inherited = hasRule(hold.version, 'requeuesSignals')
         ? undefined
         : this.#invocation.signalWaits.loans.passOn(task);

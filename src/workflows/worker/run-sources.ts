@@ -1,11 +1,11 @@
 // Outside its steps, a workflow's function gets the same from `Date`, `Math.random` and
 // `crypto.randomUUID` in every replay. The other random functions of `crypto` throw.
 
-import { isUuidFunction, repeatableUuid } from '../../time/repeatable-uuids.ts';
 import { createHash } from 'node:crypto';
 import { RepeatableSources } from '../../base/repeatable-sources.ts';
 import type { Reader } from '../../base/sources.ts';
 import { wrapGlobalSources } from '../../time/global-sources.ts';
+import { isUuidFunction, repeatableUuid } from '../../time/repeatable-uuids.ts';
 import { isFinal, isNote, isUndo } from '../service/entries.ts';
 import { timeInId } from '../service/key-base.ts';
 import type { Script } from '../service/views.ts';
