@@ -83,8 +83,8 @@ export class RunSources extends RepeatableSources {
 
   secret(name: string, _reader: Reader, draw: () => unknown): unknown {
     if (isInStep()) return draw();
-    if (isUuidFunction(name) && (this.#mayDraw ??= !this.#run.records.entries.some(lacksTime)))
-      return this.#uuid(name);
+    this.#mayDraw ??= !this.#run.records.entries.some(lacksTime);
+    if (this.#mayDraw && isUuidFunction(name)) return this.#uuid(name);
     const error = new TypeError(
       `${name}() would give another value in each replay. In a workflow, draw the value in a step, as in await flow.step('id', () => randomBytes(16).toString('hex'))`,
     );
