@@ -190,6 +190,7 @@ const borders: Readonly<Record<string, readonly string[]>> = {
     'base/wait-unless',
     'base/wording',
     'time/global-sources',
+    'time/repeatable-uuids',
   ],
   'recipe-routes': ['index', 'base', 'net/index', 'http', 'client/protocol/', 'recipes'],
   // Of `base`, only what `src/http/operators/dashboard.ts` serves to the browser.

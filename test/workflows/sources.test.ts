@@ -229,14 +229,14 @@ test('a replay gets the same UUIDs, even if a logger draws one after another out
     });
   const [quiet, logging] = [drawing(false), drawing(true)];
   stage.work(quiet);
-  const results = [];
+  const results: string[][] = [];
   for (const id of ['a', 'b']) await stage.flows.start(quiet, undefined, { id });
   for (const id of ['a', 'b']) await reached(stage, [quiet, id], 'waiting');
   const first = seen.flat().sort();
   await deploy(logging);
   for (const id of ['a', 'b']) {
     await stage.flows.signal(quiet, id, 'go');
-    results.push((await reached(stage, [quiet, id], 'completed')).result);
+    results.push((await reached(stage, [quiet, id], 'completed')).result as string[]);
   }
   assert.deepEqual(results.flatMap((ids) => ids.slice(0, 2)).sort(), first);
   assert.equal(new Set(results.flat()).size, 6);

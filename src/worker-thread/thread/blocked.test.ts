@@ -113,7 +113,7 @@ test('lines of the log and events beyond their limits are dropped and counted (s
 test('64 MiB of queries wait, and further ones are refused', async () => {
   const { channel, wake } = blockedApplication();
   const machine = new StandIns(channel)
-    .factories({ hasMachines: true, names: [], initialFields: [] })
+    .factories({ hasMachines: true, names: [], initialFields: [], fingerprints: [] })
     .stateMachine?.(1);
   const request = new Uint8Array(1_048_576);
   const query = async () => machine?.query?.(request);

@@ -7,6 +7,7 @@ import { test } from 'node:test';
 import { must } from '../../../src/base/assert.ts';
 import { command, defineMachine, isKommanderError } from '../../../src/index.ts';
 import type { FrameItem } from '../../../src/ports/transport.ts';
+import { TestBuilds } from '../../support/builds.ts';
 import {
   edited,
   former,
@@ -320,6 +321,22 @@ test('the first edited node of a rolling restart does not start, and the others 
   await cluster.start('a', former);
   assert.equal(await cluster.balance('a'), 2_000);
   assert.ok(!cluster.logged('a').includes('replica-rebuilt'));
+});
+
+test('a first build is compared with the code that runs beside it', async () => {
+  const frozen = ({ definition }: Wallet): Wallet => {
+    const builds = new TestBuilds();
+    const id = builds.add('wallet', definition);
+    return builds.image(id, { first: id }) as unknown as Wallet;
+  };
+  await using cluster = wallets();
+  await cluster.startAll('abc', former);
+  await cluster.deposit('a');
+  await cluster.close('a');
+  const { message } = await refusalOf(cluster.start('a', frozen(edited)));
+  assert.match(message, /^this node has other code for deposit/);
+  await cluster.start('a', frozen(former));
+  assert.equal(await cluster.deposit('a'), 2_000);
 });
 
 test('acceptCode lets one other build roll out, and no later edit', async () => {
