@@ -18,7 +18,12 @@ type Body = (flow: Flow) => Promise<unknown>;
 
 export class PlannedRun {
   readonly clock = virtualClock();
-  readonly claim = { run: 'w/1', uid: 'uid', ...versionsOf(serviceVersion) } as ClaimedRun;
+  readonly claim = {
+    run: 'w/1',
+    uid: 'uid',
+    stamp: '0',
+    ...versionsOf(serviceVersion),
+  } as ClaimedRun;
   /** The results that it has handed in late. */
   readonly handedIn: Late[] = [];
   readonly replay: Replay;

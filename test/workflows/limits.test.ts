@@ -130,7 +130,7 @@ test('a rejection that a function leaves unhandled fails its run, and not the pr
       ['a'].forEach(async (name) => await flow.step(name, () => {}));
       await flow.sleep('nap', 1);
     };
-    const replay = new Replay({ body }, { run: 'w/a' });
+    const replay = new Replay({ body }, { run: 'w/a', uid: '', stamp: '0' });
     replay.addEntry({ name: 'a', kind: 'step', state: 'failed', error: { name: 'Error', message: 'no' } });
     await replay.advance();
     console.log(replay.usageError.error.message, process.listenerCount('unhandledRejection'));`;

@@ -272,6 +272,21 @@ test('a sleep and a timeout count from the time that the function sees', async (
   );
 });
 
+test('a wait whose time has passed without a worker takes a signal that has come', async () => {
+  const order = defineWorkflow('cancellable', async (flow) => {
+    const timeout = '10s';
+    const stop = await flow.waitForAny('stop', ['cancel'], { timeout });
+    const notes = ['a', 'b'].map((name) => flow.waitFor(name, { timeout }));
+    return [stop?.signal, ...(await Promise.all(notes))];
+  });
+  await stage.flows.start(order, undefined, { id: 'a' });
+  await stage.cluster.advance(dayMs);
+  for (const name of ['cancel', 'a', 'b']) await stage.flows.signal(order, 'a', name, name);
+  await stage.cluster.advance(dayMs);
+  stage.work(order);
+  assert.deepEqual((await reached(stage, [order, 'a'], 'completed')).result, ['cancel', 'a', 'b']);
+});
+
 test('a wait that has timed out gets its whole time again after a retry', async () => {
   const approval = defineWorkflow('approval', (flow) => flow.waitFor('yes', { timeout: '1h' }));
   stage.work(approval);

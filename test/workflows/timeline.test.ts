@@ -44,7 +44,7 @@ for (const version of [1, 2, 3])
       [1],
     );
     const [nap] = first?.steps[0]?.phases ?? [];
-    assert.ok(nap?.outcome === 'done' && Number(nap.untilMs) - nap.fromMs >= 500);
+    assert.ok(nap?.outcome === 'done' && Number(nap.untilMs) - Number(first?.startedAtMs) >= 500);
     assert.equal((await timeline({ ...name, from: 9_999 }))?.steps.at(-1)?.name, 'fail');
 
     const [failed, other] = (await timeline({ ...name, isNarrowed: true }))?.steps ?? [];

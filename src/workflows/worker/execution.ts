@@ -19,6 +19,7 @@ import type { Saved } from '../service/worker-commands.ts';
 import { errorAt } from './error-reports.ts';
 import type { Hold, Host } from './hold.ts';
 import { lostStepsOf, otherLostStepsOf } from './lost-steps.ts';
+import { extendForUnreadSignals, overdueWaitsOf } from './overdue-waits.ts';
 import { type Next, Planner } from './planner.ts';
 import { unreadNotesOf } from './races/borrowed-signals.ts';
 import { checkHeldSignals } from './races/held-signals.ts';
@@ -244,6 +245,7 @@ export class Execution implements Hold {
    */
   async #advance(): Promise<void> {
     const { replay } = this;
+    const { link } = this.host;
     const { seenLength } = replay.invocation;
     replay.version = this.version;
     await replay.advance();
@@ -255,7 +257,10 @@ export class Execution implements Hold {
       await replay.advance();
     }
     if (this.#hasBacklog && replay.invocation.seenLength !== seenLength)
-      await this.#withRetries(() => checkHeldSignals(this.host.link, replay));
+      await this.#withRetries(() => checkHeldSignals(link, replay));
+    const overdue = overdueWaitsOf(link, replay);
+    if (overdue.length > 0)
+      await this.#withRetries(() => extendForUnreadSignals(link, replay, overdue));
   }
 
   /**

@@ -186,11 +186,12 @@ export class Invocation {
 
   /**
    * From when the duration of an open wait counts; undefined if from its write. A wait that begins
-   * together with a step may limit it, as in a race, and the step begins only now.
+   * together with a step may limit it, as in a race, and the step begins only now. One that a retry
+   * has dropped is to pass again, although the run's time may be that of the first try.
    */
   waitsFromMs(name: string): number | undefined {
     const { fromMs, round = 0 } = this.open.get(name) ?? {};
-    if (fromMs === undefined) return undefined;
+    if (fromMs === undefined || this.records.reachedNames.has(name)) return undefined;
     const effect = this.effects.findLast((each) => each.round <= round);
     return effect?.round === round ? undefined : fromMs;
   }
@@ -203,7 +204,7 @@ export class Invocation {
       pendingResult,
       round: this.#tracer.round,
       historyLength: this.seenLength,
-      fromMs: task.wait?.afterMs === undefined ? undefined : this.#sources.waitsFromMs(task.kind),
+      fromMs: task.wait?.afterMs ? this.#sources.waitsFromMs(task.kind) : undefined,
     };
     const { first, entry } = this.records.get(task.name) ?? {};
     this.open.set(task.name, asked);

@@ -6,6 +6,7 @@ import { must } from '../../../../src/base/assert.ts';
 import { KommanderError } from '../../../../src/index.ts';
 import type { Operation } from '../../../../src/services/commands/operations.ts';
 import { oneOf } from '../../../../src/testing/simulation/plan/options.ts';
+import { timeUuidOf } from '../../../../src/time/repeatable-uuids.ts';
 import type { WorkflowMachine } from '../../../../src/workflows/index.ts';
 import { planRoom } from '../../../../src/workflows/service/room-step.ts';
 import type { State } from '../../../../src/workflows/service/state.ts';
@@ -178,7 +179,9 @@ export class SingleCopy {
       key,
       timeMs,
       random: () => this.#run.random.unit(),
-      newId: () => `${timeMs}-${String(++this.#idCount).padStart(8, '0')}`,
+      // A worker reads the time from it.
+      newId: () =>
+        timeUuidOf(timeMs, Buffer.from((++this.#idCount).toString(16).padStart(32, '0'), 'hex')),
       refuse(code: string, details?: unknown): never {
         refusal = { code, details };
         throw new Error(code);
