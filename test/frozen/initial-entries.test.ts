@@ -55,8 +55,8 @@ test('copies are dropped although only an earlier build has them in `initial` (s
   );
   // The partitions begin with all entries, and keep them.
   const end = storeStepsAs(t, (step) => {
-    if (step.kind !== 'confine') return step;
-    return step.copies.length === 0 ? { kind: 'journal', version: step.version } : undefined;
+    if (step.kind === 'check') return { ...step, keys: undefined };
+    return step.kind === 'confine' ? undefined : step;
   });
   await using shop = await Shop.open(builds.image(first), { partitions: 3 });
   await shop.at().close?.(tills[0]);

@@ -208,17 +208,19 @@ for (const [when, change] of Object.entries<(path: string) => void>({
       const add = () => cluster.drive(cluster.node('a').service(notes).add(1));
       await cluster.open('a', { stateDirectory });
       await add();
-      await cluster.close('a');
-      // As after a crash, the database lacks entries from before the join.
-      const earlier = fs.readFileSync(path);
-      await cluster.open('a', { stateDirectory });
+      // As after a crash, the database lacks entries from before the join. It is read while the
+      // node runs, because a restarted leader would keep a snapshot for its new member.
+      const reader = new (loadSqlite().DatabaseSync)(path);
+      const earlier = reader.serialize();
+      reader.close();
       await add();
       await cluster.open('b', { join: [cluster.seat('a').endpoint], joinAs: 'learner' });
       await cluster.drive(cluster.node('b').waitForReady());
       await cluster.drive(cluster.node('a').setMembers({ b: role }));
       await add();
       await cluster.crash('a');
-      for (const suffix of ['-wal', '-shm']) fs.rmSync(path + suffix, { force: true });
+      // The crashed node's connection is still open in this process, so the file must be a new one.
+      for (const suffix of ['', '-wal', '-shm']) fs.rmSync(path + suffix, { force: true });
       fs.writeFileSync(path, earlier);
       change(path);
       const opening = cluster.open('a', { stateDirectory });
