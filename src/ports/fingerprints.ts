@@ -71,3 +71,6 @@ export function editedCommands(
 export function commandKeyOf({ machine, version, command }: MachineFingerprint): string {
   return JSON.stringify([machine, version, command]);
 }
+
+/** Under this key, a function that wraps one of the application has that one. */
+export const ownFunctionKey: unique symbol = Symbol.for('kommander.ownFunction');

@@ -1,7 +1,6 @@
 // Lists the fingerprints of a service's commands, in all its versions, for its node to compare.
 
-import type { Fingerprint } from '../../ports/fingerprints.ts';
-import { ownFunctionKey } from '../commands/operations.ts';
+import { type Fingerprint, ownFunctionKey } from '../../ports/fingerprints.ts';
 import { textFingerprint } from '../commands/text-fingerprint.ts';
 import type { AnyDefinition } from '../definition.ts';
 import { isOfLibrary } from './commands.ts';

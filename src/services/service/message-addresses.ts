@@ -4,7 +4,8 @@
 // the options of its node.
 
 import { isName } from '../../base/option-table.ts';
-import { type Operation, ownFunctionKey } from '../commands/operations.ts';
+import { ownFunctionKey } from '../../ports/fingerprints.ts';
+import type { Operation } from '../commands/operations.ts';
 import type { AnyDefinition } from '../definition.ts';
 import { isKey, keyLengthMax } from './formats.ts';
 
