@@ -264,7 +264,8 @@ test('calls that the thread does not take are refused, and getters do not wait f
   await other.read(1);
   Atomics.store(gate, 0, gateStates.shut);
   const data = new Uint8Array(1_048_576);
-  const writes = [other.replicate(1, 'add', data)];
+  // This one is small, because the thread may block in a write of its own before it has read it.
+  const writes = [other.replicate(1, 'add', new Uint8Array(1))];
   blockUntil(() => Atomics.load(gate, 0) === gateStates.waiting);
   for (let count = 0; count < 64; count++) writes.push(other.replicate(1, 'add', data));
   await assert.rejects(other.replicate(1, 'add', data), { code: 'QUEUE_FULL' });
