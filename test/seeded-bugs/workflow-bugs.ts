@@ -43,7 +43,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A run begins its undos while its children are under way.',
     profile: 'calm',
     model: 'workflows',
-    seed: 4,
+    seed: 1,
     places: [{ function: 'planUndo', change: { only: 'left', of: '||', at: 3 } }],
   },
   {
@@ -139,7 +139,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'Nobody notes the steps that a lost worker may have begun.',
     profile: 'calm',
     model: 'workflows',
-    seed: 9,
+    seed: 1,
     places: [{ function: 'lostStepsOf', change: { returns: '[]' } }],
   },
   {
@@ -204,7 +204,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'An abandoned wait for several signals takes one that a later wait lists.',
     profile: 'calm',
     model: 'workflows',
-    seed: 6,
+    seed: 4,
     places: [
       { function: 'stanceOf', beside: 'stanceOfWanted', change: { replace: 'some', by: 'every' } },
     ],
@@ -306,7 +306,7 @@ export const workflowBugs: readonly SeededBug[] = [
     says: 'A retry is refused for an unread signal that no wait lists.',
     profile: 'calm',
     model: 'workflows',
-    seed: 2,
+    seed: 3,
     places: [{ function: 'followersIn', change: { condition: 'always', at: 9 } }],
   },
   {
