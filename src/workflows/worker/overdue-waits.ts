@@ -3,7 +3,6 @@
 // a cancellation. So a wait whose signal is there already counts from its write, and takes it.
 
 import type { Link } from '../link.ts';
-import { nameOf } from '../service/state.ts';
 import type { Replay } from './replay.ts';
 import { type RequestedTask, signalsOf } from './tasks.ts';
 
@@ -24,7 +23,7 @@ export async function extendForUnreadSignals(
   { script }: Replay,
   waits: readonly RequestedTask[],
 ): Promise<void> {
-  const { queue = [] } = (await link.service.script(nameOf(script.run))) ?? {};
+  const queue = await link.unreadSignalsOf(script);
   for (const wait of waits)
     if (queue.some(({ name }) => signalsOf(wait.task).includes(name))) wait.fromMs = undefined;
 }

@@ -6,7 +6,6 @@
 import type { Link } from '../../link.ts';
 import { type Change, hasEffect, isOutcome } from '../../service/entries.ts';
 import type { QueuedSignal } from '../../service/signals.ts';
-import { nameOf } from '../../service/state.ts';
 import { isSameValue } from '../../service/values.ts';
 import { endsAlike } from '../history-check.ts';
 import type { Invocation } from '../invocation.ts';
@@ -22,7 +21,7 @@ export async function checkHeldSignals(link: Link, replay: Replay): Promise<void
   if (records.stop !== undefined || !(isFinished || next.length > 0)) return;
   const waits = [...signalWaits.newest].filter(([, wait]) => mayBeHeld(invocation, wait));
   if (waits.length === 0) return;
-  const { queue = [] } = (await link.service.script(nameOf(replay.script.run))) ?? {};
+  const queue = await link.unreadSignalsOf(replay.script);
   let hasOlderToRead = false;
   for (const signal of queue) {
     // A function that waits for this signal, or for an older one, reads them in their order.
