@@ -63,7 +63,6 @@ test('every example of the guides is run', () => {
 /** What the programs of a page provoke on purpose. */
 const warningsOf: Readonly<Record<string, readonly string[]>> = {
   'docs/build/client.md': ['http-callers-refused'],
-  'docs/build/versions.md': ['replica-in-doubt', 'replicas-differ'],
   'docs/low-level/saved-state.md': ['replica-stopped'],
   'docs/low-level/simulation.md': [anyWarning],
 };
